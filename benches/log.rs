@@ -6,10 +6,10 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::storage::disk::{Disk, MemoryDisk, RealDisk};
-use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::storage::record::{self, RecordBody};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Version};
+use kvsim::internals::storage::disk::{Disk, MemoryDisk, RealDisk};
+use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions, SyncPolicy};
+use kvsim::internals::storage::record::{self, RecordBody};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Version};
 
 fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };

@@ -6,10 +6,10 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use kvsim::protocol::message::{Refusal, Reply, Request};
-use kvsim::protocol::operation::{NodeList, Operation, Outcome, Step};
-use kvsim::topology::{Need, ReadPlan, WritePlan};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, Version};
+use kvsim::internals::protocol::message::{Refusal, Reply, Request};
+use kvsim::internals::protocol::operation::{NodeList, Operation, Outcome, Step};
+use kvsim::internals::topology::{Need, ReadPlan, WritePlan};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, Version};
 
 const NOW: Time = Time(0);
 const DEADLINE: Time = Time::SECOND;

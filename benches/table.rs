@@ -6,11 +6,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::storage::disk::MemoryDisk;
-use kvsim::storage::log::{LogIdentity, LogOptions};
-use kvsim::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::types::rng::Rng;
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::storage::disk::MemoryDisk;
+use kvsim::internals::storage::log::{LogIdentity, LogOptions};
+use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 

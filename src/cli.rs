@@ -21,16 +21,18 @@ use clap_complete::Shell;
 use self::shared::SharedFlags;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{FileAccess, escape, grammar, topics};
-use crate::serve::{client, node, redis};
+use crate::guide;
+use crate::remote;
+use crate::server::{node, redis};
 use crate::shell::{self, OutputFormat, SessionStatus};
-use crate::{bench, campaign, guide};
+use crate::tools::{benchmark, campaign};
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
     let typed: Vec<OsString> = std::env::args_os().collect();
     let status = match command().override_help(help::first_screen()).try_get_matches_from(&typed) {
         Ok(matches) => {
-            let is_json = matches.get_one("format") == Some(&bench::Format::Json);
+            let is_json = matches.get_one("format") == Some(&benchmark::Format::Json);
             let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
             check_and_run(&matches, format).unwrap_or_else(|error| run::print_error(&error, format))
         }
@@ -78,7 +80,7 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
         Err("-c cannot be used with a subcommand".to_owned())
     } else if let Some(problem) = shared::find_unsupported(matches) {
         Err(problem)
-    } else if matches.get_one("format") == Some(&bench::Format::Csv) && subcommand != Some("benchmark") {
+    } else if matches.get_one("format") == Some(&benchmark::Format::Csv) && subcommand != Some("benchmark") {
         Err("only benchmark supports --format csv".to_owned())
     } else {
         Ok(())
@@ -173,7 +175,7 @@ enum CliCommand {
         no_open: bool,
     },
     /// Measure throughput and latency on this machine, in about ten seconds
-    Benchmark(bench::Flags),
+    Benchmark(benchmark::Flags),
     /// Run clusters under random faults, one per seed, and check every invariant
     Simulate(campaign::CampaignFlags),
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
@@ -181,7 +183,7 @@ enum CliCommand {
     /// Serve a cluster over the Redis protocol on localhost. In memory, unless --data-dir is given
     Serve(redis::ServeFlags),
     /// Connect the prompt to running nodes
-    Client(client::ClientFlags),
+    Client(remote::ClientFlags),
     /// Print a shell completion script
     Completions {
         /// The shell

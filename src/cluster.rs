@@ -17,26 +17,22 @@
 //! `tests/cli_scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
 //! checkers. Campaigns (`kvsim simulate`) run all of it under random faults.
 
-mod ack_history;
 mod admin;
 mod change;
-mod check;
-mod checkers;
+pub(crate) mod check;
 mod control;
 mod data_dir;
+pub(crate) mod delays;
 mod event;
-mod explain;
 mod faults;
 mod host;
 mod inspect;
 mod lifecycle;
 mod membership_view;
-mod metrics;
 mod movement;
-mod observer;
-mod probes;
-mod recorder;
-mod report;
+mod network;
+mod queue;
+pub(crate) mod record;
 mod requests;
 mod serving;
 mod settle;
@@ -45,47 +41,41 @@ mod transport;
 mod workload;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-pub(crate) use admin::{AdminCommand, AdminJob, AdminResult};
-pub(crate) use change::stage_name;
-#[doc(hidden)]
-pub use explain::EVENT_KINDS;
+pub(crate) use admin::AdminJob;
+pub(crate) use check::probes::Probe;
 pub use faults::{Trap, TrapEffect};
-pub use inspect::StoredKeys;
-pub(crate) use inspect::{down_note, primary_shares};
-pub(crate) use movement::{MoveTracker, transfers};
-#[doc(hidden)]
-pub use probes::Probe;
-pub(crate) use recorder::{figures_event, network_event, view_of};
-pub use report::*;
+pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
 pub use simulation::Simulation;
 pub use workload::MAX_CLIENTS;
 
 pub use crate::protocol::envelope::OperationId;
 
-use crate::error::Error;
+use crate::api::AdminCommand;
+use crate::api::Error;
+use crate::api::OpenReport;
+use crate::api::latency::Latency;
+use crate::cluster::network::Network;
+use crate::cluster::queue::EventQueue;
+use crate::cluster::record::trace::{Trace, TraceEvent};
 use crate::node::NodeOutput;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::sim::latency::Latency;
-use crate::sim::network::Network;
-use crate::sim::queue::EventQueue;
-use crate::sim::trace::{Trace, TraceEvent};
+use crate::ring::topology::Topology;
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::topology::Topology;
 use crate::types::rng::{Rng, RngStreams};
 use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Time, Version};
-use checkers::Checkers;
+use check::checkers::Checkers;
 use event::SimEvent;
-use recorder::Recorder;
+use record::recorder::Recorder;
 
 /// Stands for the operator where a node id is needed. No node has this id.
 const OPERATOR: NodeId = NodeId(u32::MAX);
@@ -179,17 +169,6 @@ pub enum Backing {
     },
 }
 
-/// The options of a single request.
-#[derive(Clone, Debug, Default)]
-pub struct RequestOptions {
-    /// The consistency level; `None` for the cluster's default.
-    pub level: Option<Level>,
-    /// The coordinator's label; `None` for the first replica that is up.
-    pub via: Option<String>,
-    /// The time to live of a put.
-    pub ttl: Option<Time>,
-}
-
 /// The point at which a replayed command stops, so that it ends as it did the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplayPoint {
@@ -211,7 +190,8 @@ struct InterruptState {
 /// The simulated cluster. Virtual time moves only inside its methods.
 ///
 /// ```
-/// use kvsim::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
+/// use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+/// use kvsim::api::RequestOptions;
 ///
 /// let config = ClusterConfig { nodes: 3, seed: 7, ..ClusterConfig::default() };
 /// let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
@@ -225,7 +205,7 @@ struct InterruptState {
 ///
 /// cluster.add_node("node4", 1.0)?;
 /// assert!(cluster.check().violations.is_empty());
-/// # Ok::<(), kvsim::error::Error>(())
+/// # Ok::<(), kvsim::api::Error>(())
 /// ```
 #[derive(Debug)]
 pub struct Cluster {
@@ -449,4 +429,11 @@ impl Cluster {
         self.record(|recorder, simulation| recorder.on_trace(simulation, &event));
         self.trace.record(event);
     }
+}
+
+/// Appends `item`. A queue that had `max` items already gives up its oldest one, which is returned.
+fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, max: usize) -> Option<T> {
+    let oldest = if queue.len() >= max { queue.pop_front() } else { None };
+    queue.push_back(item);
+    oldest
 }

@@ -25,8 +25,8 @@ mod update;
 use std::fmt;
 use std::time::Duration;
 
-use crate::error::Error as ClusterError;
-use crate::sync::Arc;
+use crate::api::Error as ClusterError;
+use crate::types::sync::Arc;
 use crate::types::{Key, Time, Value};
 
 pub use builder::Builder;

@@ -47,10 +47,10 @@
 //! | keep data in your program | [`KeyValueStore`], with settings from [`Builder`] |
 //! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
 //! | place keys by consistent hashing | [`ring::Ring`] |
-//! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`error::Error`] of the cluster |
+//! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`api::Error`] of the cluster |
 //! | learn the program | the [`guide`] |
 //!
-//! Only what this documentation shows is public API. Hidden modules serve kvsim's own tests, and may change at any time.
+//! Only what this documentation shows is public API. One hidden module serves kvsim's own tests, and may change at any time.
 //!
 //! # Features
 //!
@@ -59,57 +59,39 @@
 //!
 //! With `default-features = false` there are only the store and the ring, with few dependencies.
 
+pub mod api;
 #[cfg(feature = "cli")]
 pub mod cluster;
-pub mod error;
 pub mod guide;
+#[doc(hidden)]
+pub mod internals;
 pub mod ring;
 
-// For `main.rs`, `tests/` and `benches/`.
 #[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod answers;
+mod cli;
 #[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod campaign;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod cli;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod command;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod demo;
-#[doc(hidden)]
-pub mod embedded;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod protocol;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod shell;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub mod sim;
-#[doc(hidden)]
-pub mod storage;
-#[doc(hidden)]
-pub mod topology;
-#[doc(hidden)]
-pub mod types;
-#[doc(hidden)]
-pub mod wire;
-
-#[cfg(feature = "cli")]
-mod bench;
-mod clock;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod command;
+mod embedded;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod node;
 #[cfg(feature = "cli")]
 mod page;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod protocol;
 #[cfg(feature = "cli")]
-mod serve;
-mod sync;
+mod remote;
+#[cfg(feature = "cli")]
+mod server;
+#[cfg(feature = "cli")]
+mod shell;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod storage;
+#[cfg(feature = "cli")]
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod tools;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod types;
 
 #[doc(inline)]
 pub use {

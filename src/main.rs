@@ -1,4 +1,4 @@
-//! The program `kvsim`. Its code is in the library, see [`kvsim::cli`].
+//! The program `kvsim`. Its code is in the library, in `src/cli.rs`.
 
 /// Many threads allocate values of some hundred bytes. The system's allocator spreads those over small pages.
 #[cfg(feature = "mimalloc")]
@@ -6,5 +6,5 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    kvsim::cli::main()
+    kvsim::internals::cli::main()
 }

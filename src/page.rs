@@ -10,9 +10,9 @@ pub mod svg;
 
 use serde::Serialize;
 
+use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::command::findings::{FigureTable, Findings};
 use crate::command::render::Column;
-use crate::sim::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::types::escape;
 
 /// The data that a page starts with.

@@ -34,4 +34,5 @@ pub mod quorum;
 pub mod ring_change;
 #[cfg(test)]
 mod testing;
+pub mod wire;
 pub mod witness;

@@ -14,10 +14,10 @@
 //!
 //! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/ring.rs` measures it.
 
-#[doc(hidden)]
-pub mod naive;
+pub(crate) mod naive;
 #[cfg(test)]
 mod tests;
+pub(crate) mod topology;
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ pub struct Member {
 ///
 /// ```
 /// use kvsim::ring::{Member, Ring};
-/// use kvsim::types::{Key, NodeId};
+/// use kvsim::{Key, NodeId};
 ///
 /// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
 /// let three = Ring::new(&[member(1, "a"), member(2, "b"), member(3, "c")], 2);
@@ -53,7 +53,7 @@ pub struct Member {
 /// for moved in three.diff(&four) {
 ///     assert_eq!(moved.new.without(&moved.old).as_slice(), [NodeId(4)]);
 /// }
-/// # Ok::<(), kvsim::types::LimitError>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
 pub struct Ring {

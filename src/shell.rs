@@ -13,6 +13,7 @@
 //! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
 mod complete;
+pub mod demo;
 mod interrupt;
 mod lesson;
 mod open;
@@ -37,10 +38,10 @@ pub use self::sandbox::{demo, lesson, save_seed};
 use self::script::Script;
 use self::session::{Flow, LineContext, Session, Subject};
 pub use self::ui::run_ui;
+use crate::api::Error;
 use crate::cluster::ClusterConfig;
 use crate::command::CommandError;
-use crate::error::Error;
-use crate::serve::client::{ClientFlags, LiveClient};
+use crate::remote::{ClientFlags, LiveClient};
 
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]

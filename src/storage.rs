@@ -23,7 +23,7 @@ mod table;
 
 pub use error::StorageError;
 
-use crate::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use crate::types::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// Locks `mutex` and ignores poisoning: the code in this module keeps its state consistent at every step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -5,12 +5,14 @@
 //!
 //! Tests: at the end of this file and of `database.rs`; `key/tests.rs`, `escape/tests.rs` and `rng/tests.rs`.
 
+pub(crate) mod clock;
 mod database;
 pub mod escape;
 mod key;
 mod limits;
 mod named_enum;
 pub mod rng;
+pub(crate) mod sync;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -23,7 +23,7 @@ fn bytes(most: usize) -> impl Strategy<Value = Vec<u8>> {
 /// A line of words, figures and marks that mean something, and of some that do not.
 fn line() -> impl Strategy<Value = String> {
     let word = prop_oneof![
-        6 => (0..kvsim::command::grammar::SPECS.len()).prop_map(|at| kvsim::command::grammar::SPECS[at].name.to_owned()),
+        6 => (0..kvsim::internals::command::grammar::SPECS.len()).prop_map(|at| kvsim::internals::command::grammar::SPECS[at].name.to_owned()),
         6 => "-{0,2}(ttl|via|consistency|weight|data|yes|force|node|kind|at|for|mix|as|q|power-loss|tokens)=?",
         8 => "[0-9]{0,3}[.]?[0-9]{1,21}(us|ms|s|m|h|d|x|X|%|KiB|gib|/[0-9]{1,3})?",
         4 => "(const|uniform|exp|pareto|mix|file):[0-9.,%+]{0,8}((const|exp):[0-9.]{1,4})?",

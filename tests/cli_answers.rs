@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use kvsim::command::split::statements;
+use kvsim::internals::command::split::statements;
 
 use crate::cli::{json, kvsim, objects, run, text};
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::storage::directory::LockedDir;
+use kvsim::internals::storage::directory::LockedDir;
 
 use crate::cli::{kvsim, objects, text};
 

@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use kvsim::types::rng::Rng;
+use kvsim::internals::types::rng::Rng;
 
 use crate::cli::{self, json, kvsim, objects, parsed, run, text};
 
@@ -377,7 +377,7 @@ fn a_refused_name_is_escaped_once() {
 fn every_example_of_help_works_on_a_new_cluster() {
     let folder = temporary();
     fs::write(folder.path().join("cities.tsv"), "city:1\tShanghai\n").expect("a file");
-    for spec in kvsim::command::grammar::SPECS {
+    for spec in kvsim::internals::command::grammar::SPECS {
         let output = kvsim(folder.path()).args(["-c", spec.example]).output().expect("the program");
         assert_eq!(output.status.code(), Some(0), "{}: {}", spec.example, text(&output.stderr));
     }

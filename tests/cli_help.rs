@@ -4,9 +4,9 @@
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use crate::cli::{kvsim, text};
-use kvsim::command::grammar::SPECS;
-use kvsim::command::split::statements;
-use kvsim::command::{help, parse};
+use kvsim::internals::command::grammar::SPECS;
+use kvsim::internals::command::split::statements;
+use kvsim::internals::command::{help, parse};
 
 #[test]
 fn overview() {
@@ -90,9 +90,9 @@ fn help_fits_a_screen_and_names_every_kind_of_event() {
         assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
         assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
     }
-    let events = kvsim::command::grammar::find("events").expect("events");
+    let events = kvsim::internals::command::grammar::find("events").expect("events");
     let flag = events.flag("--kind").expect("--kind");
-    for (kind, _) in kvsim::cluster::EVENT_KINDS {
+    for (kind, _) in kvsim::internals::EVENT_KINDS {
         assert!(flag.summary.split([' ', ',', ';']).any(|word| word == kind), "{kind}");
     }
 }

@@ -13,7 +13,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use kvsim::types::rng::Rng;
+use kvsim::internals::types::rng::Rng;
 
 use crate::cli::{kvsim, parsed, text};
 

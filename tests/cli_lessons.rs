@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use kvsim::demo::{self, ChapterStep};
+use kvsim::internals::demo::{self, ChapterStep};
 
 use crate::cli::{kvsim, run, text};
 

@@ -2,20 +2,19 @@
 
 #![cfg(feature = "cli")]
 
-use kvsim::cluster::{
-    ChangeUnderWay, CheckReport, DiskFault, EventReport, Fault, FaultReport, HealReport, LeaderReport, LeaderView,
-    MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeReport, NodeStatus, OperationCounts, PairReport,
-    Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport, StatusReport, VoterReport,
-    WriteReport,
+use kvsim::api::latency::Latency;
+use kvsim::api::{
+    ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
+    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeReport, NodeStatus, OperationCounts,
+    PairReport, Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport, StatusReport,
+    VoterReport, WriteReport,
 };
-use kvsim::command::Response;
-use kvsim::command::help::HelpSubject;
-use kvsim::command::render::{TextStyle, json, text};
-use kvsim::command::response::{KeyResult, LoadProgress, NodeCounters, PutResponse};
-use kvsim::error::Error;
-use kvsim::protocol::ring_change::RepairStats;
-use kvsim::sim::latency::Latency;
-use kvsim::types::{Epoch, Level, Levels, NodeId, Time, Version};
+use kvsim::internals::command::Response;
+use kvsim::internals::command::help::HelpSubject;
+use kvsim::internals::command::render::{TextStyle, json, text};
+use kvsim::internals::command::response::{KeyResult, LoadProgress, NodeCounters, PutResponse};
+use kvsim::internals::protocol::ring_change::RepairStats;
+use kvsim::internals::types::{Epoch, Level, Levels, NodeId, Time, Version};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
@@ -479,7 +478,7 @@ fn nothing_unsafe_reaches_a_terminal() {
         }
         for bytes in [text::render(&response, TERMINAL), json::render(command, &response)] {
             let text = String::from_utf8(bytes).expect("text");
-            let unsafe_char = text.chars().find(|c| *c != '\n' && kvsim::command::escape::is_unsafe(*c));
+            let unsafe_char = text.chars().find(|c| *c != '\n' && kvsim::internals::command::escape::is_unsafe(*c));
             assert_eq!(unsafe_char, None, "{command}");
         }
     }
@@ -503,7 +502,7 @@ fn nothing_runs_over_the_edge_of_a_narrow_window() {
             assert!(line.chars().count() <= 50, "{name}: {line}");
         }
     }
-    for spec in kvsim::command::grammar::SPECS {
+    for spec in kvsim::internals::command::grammar::SPECS {
         let text = text::render(&Response::Help(HelpSubject::Command(spec)), look);
         assert!(text.split(|byte| *byte == b'\n').all(|line| line.len() <= 50), "{}", spec.name);
     }

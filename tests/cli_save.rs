@@ -145,7 +145,9 @@ fn the_same_session_gives_the_same_bytes() {
 
 #[test]
 fn recording_does_not_change_a_run() {
-    use kvsim::campaign::{plan::SeedPlan, profile::Profile, seed_run};
+    use kvsim::internals::campaign::plan::SeedPlan;
+    use kvsim::internals::campaign::profile::Profile;
+    use kvsim::internals::campaign::seed_run;
     for (seed, profile) in (1..).zip(Profile::ALL) {
         let arguments = ["simulate", "--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200"];
         let events = objects(saved("a.jsonl", &arguments).0.as_bytes());

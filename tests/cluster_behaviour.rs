@@ -28,8 +28,9 @@ mod repeats;
 mod traps;
 mod workload;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
-use kvsim::types::Level;
+use kvsim::api::RequestOptions;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::types::Level;
 
 /// A cluster in memory with node1 to nodeN. Every event is judged.
 fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {

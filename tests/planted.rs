@@ -17,9 +17,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use kvsim::campaign::plan::SeedPlan;
-use kvsim::campaign::profile::Profile;
-use kvsim::campaign::seed_run::{SeedOutcome, play};
+use kvsim::internals::campaign::plan::SeedPlan;
+use kvsim::internals::campaign::profile::Profile;
+use kvsim::internals::campaign::seed_run::{SeedOutcome, play};
 use kvsim::planted::{Bug, choose};
 
 #[path = "planted/scenes.rs"]

@@ -6,16 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvsim::node::{Durability, Replica};
-use kvsim::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange, TransferStats};
-use kvsim::ring::{Member, naive::NaiveRing};
-use kvsim::storage::disk::{Disk, MemoryDisk};
-use kvsim::storage::log::{LogOptions, SyncPolicy};
-use kvsim::storage::store::StoreOptions;
-use kvsim::topology::{Stage, Topology};
-use kvsim::types::rng::Rng;
-use kvsim::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
+use kvsim::internals::NaiveRing;
+use kvsim::internals::node::{Durability, Replica};
+use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim::internals::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange, TransferStats};
+use kvsim::internals::storage::disk::{Disk, MemoryDisk};
+use kvsim::internals::storage::log::{LogOptions, SyncPolicy};
+use kvsim::internals::storage::store::StoreOptions;
+use kvsim::internals::topology::{Stage, Topology};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
+use kvsim::ring::Member;
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {
@@ -559,8 +560,8 @@ fn a_change_interrupted_at_any_message_is_resumed_to_its_end() {
 #[test]
 fn a_reply_that_must_be_synced_says_so() {
     let mut world = World::with_nodes(3, 1);
-    let record = kvsim::topology::TopologyRecord {
-        epoch: kvsim::types::Epoch(world.topology.epoch().0 + 1),
+    let record = kvsim::internals::topology::TopologyRecord {
+        epoch: kvsim::internals::types::Epoch(world.topology.epoch().0 + 1),
         ..world.topology.record().clone()
     };
     world.topology = Arc::new(Topology::new(record));
@@ -757,11 +758,11 @@ fn a_repair_waits_only_once_for_a_node_that_dies() {
     let began = world.now;
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
     repair.configure(
-        kvsim::protocol::ring_change::SILENCE_TIMEOUT,
-        kvsim::types::Limits { streams: 1, ..kvsim::types::Limits::DEFAULT },
+        kvsim::internals::protocol::ring_change::SILENCE_TIMEOUT,
+        kvsim::internals::types::Limits { streams: 1, ..kvsim::internals::types::Limits::DEFAULT },
     );
     world.drive(repair, |_, _| {});
-    assert_eq!(world.now.since(began).0 / kvsim::protocol::ring_change::SILENCE_TIMEOUT.0, 1);
+    assert_eq!(world.now.since(began).0 / kvsim::internals::protocol::ring_change::SILENCE_TIMEOUT.0, 1);
 }
 
 #[test]

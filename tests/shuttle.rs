@@ -1,5 +1,5 @@
 //! The store, the driver and a node's storage in thousands of schedules of their threads, which shuttle chooses: the code
-//! that ships, with shuttle's locks, atomics and threads in place of the system's (`src/sync.rs`). Only a build with
+//! that ships, with shuttle's locks, atomics and threads in place of the system's (`src/types/sync.rs`). Only a build with
 //! `--cfg shuttle` has anything here; `.ci/shuttle` makes one and runs it.
 //!
 //! Each schedule plays a few calls on few keys, among them all that threads can do to each other: group commit, refused

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kvsim::types::{DEFAULT_MAX_VALUE, MAX_VALUE_CAP};
+use kvsim::internals::types::{DEFAULT_MAX_VALUE, MAX_VALUE_CAP};
 use kvsim::{Error, KeyValueStore, Level};
 
 fn store_with(servers: usize) -> KeyValueStore {

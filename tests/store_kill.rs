@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use kvsim::KeyValueStore;
-use kvsim::types::rng::Rng;
+use kvsim::internals::types::rng::Rng;
 
 const KILLS: u64 = 20;
 /// Where the child finds its directory and the number of its load.

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
-use kvsim::types::rng::Rng;
+use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::types::rng::Rng;
 
 const THREADS: u64 = 16;
 /// Keys that all threads read and write; their histories are checked.

@@ -360,11 +360,11 @@ fn what_threads_synchronise_by_is_known_to_shuttle() {
 #[test]
 fn checkers_print_no_debug_output() {
     let checkers = [
-        "src/campaign",
+        "src/tools/campaign",
         "src/cluster/check",
-        "src/cluster/observer",
-        "src/cluster/ack_history",
-        "src/sim/checkers",
+        "src/cluster/check/observer",
+        "src/cluster/check/ack_history",
+        "src/cluster/check/rules",
         "src/storage/store/verify",
     ];
     let is_checker = |path: &str| checkers.iter().any(|start| path.starts_with(start)) && !path.contains("tests");

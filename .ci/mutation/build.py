@@ -71,7 +71,7 @@ def content_in_copy(path, mutants):
         # Before all other modules, because they use its macro.
         content = content.replace(b"\n\n", b"\n\n#[macro_use]\npub mod planted;\n", 1)
         content += LIBRARY_END.encode()
-    if path == Path("src/campaign/shrink.rs"):
+    if path == Path("src/tools/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.
         content, count = re.subn(rb"\bfn shrink\(\s*plan\b[^{]*\{", rb"\g<0> return plan.clone();", content)
         assert count == 1, f"{path} has no `fn shrink(plan, ..)`"

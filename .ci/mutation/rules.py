@@ -23,8 +23,8 @@ from tree_sitter import Language, Node, Parser
 
 # The share of each module's possible mutants that is chosen. Small modules need more for their score to mean something.
 SHARES = {"node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
-# Tests and their models, simulated disks, code for other systems, and prefetching.
-SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line)\b")
+# Tests and their models, simulated disks, code for other systems, prefetching, and the bytes of frames.
+SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line|protocol/wire)\b")
 SPARED_ATTRIBUTES = re.compile(r"#\[cfg\((all\()?(test|kvsim_bugs|windows|not\(unix)")
 SPARED_TEXT = re.compile(r"planted!|assert\w*!|prefetch|\.reserve\(|\.shrink_to")
 CONSTANTS = {"const_item", "static_item", "const_block", "enum_item", "array_type", "type_arguments"}
@@ -160,7 +160,9 @@ def mutate(indices):
 
 
 def module_of(path):
-    return path.parts[1].removesuffix(".rs")
+    # The topology lies in `ring`, but is much larger, and has a share of its own.
+    parts = [part.removesuffix(".rs") for part in path.parts[1:3]]
+    return "topology" if parts == ["ring", "topology"] else parts[0]
 
 
 def lines(node):

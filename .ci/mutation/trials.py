@@ -59,7 +59,7 @@ def seeds(program):
 def unit_tests(program):
     listing = subprocess.check_output([program, "--list", "--format=terse"], text=True)
     names = [line.removesuffix(": test") for line in listing.splitlines()]
-    modules = [name.split("::")[0].replace("ring_change", "protocol") for name in names]
+    modules = [name.replace("ring::topology", "topology").split("::")[0].replace("ring_change", "protocol") for name in names]
     return [Trial(name, [program, "--exact", name], module) for name, module in zip(names, modules)]
 
 

@@ -5,12 +5,13 @@ use std::process::{self, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Cli, CliCommand, command, help};
-use crate::campaign::{self, CampaignConfig, CampaignStatus};
 use crate::command::escape;
 use crate::command::render::{json, split_hint};
-use crate::serve::{node, redis};
+use crate::guide;
+use crate::server::{node, redis};
 use crate::shell::{self, LineSource, OutputFormat, SessionStatus, ShellError};
-use crate::{bench, guide};
+use crate::tools::benchmark;
+use crate::tools::campaign::{self, CampaignConfig, CampaignStatus};
 
 /// Set by Ctrl-C to stop a benchmark or a campaign.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
@@ -75,12 +76,12 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     })
 }
 
-fn benchmark(settings: &bench::Settings) -> SessionStatus {
+fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
     let _ = ctrlc::set_handler(|| INTERRUPTED.store(true, Ordering::Relaxed));
-    match bench::run(settings, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
+    match benchmark::run(settings, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
         Ok(succeeded) => return SessionStatus::of(succeeded),
-        Err(error) if settings.format == bench::Format::Json => drop(io::stderr().write_all(&error.json())),
+        Err(error) if settings.format == benchmark::Format::Json => drop(io::stderr().write_all(&error.json())),
         Err(error) => eprint_line(&error.to_string()),
     }
     SessionStatus::Failed

@@ -6,14 +6,14 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, value_parser};
 
-use crate::bench;
+use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{self, CommandError, UsageError, grammar, units};
-use crate::serve::{node, redis};
+use crate::server::{node, redis};
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
-use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
+use crate::tools::benchmark;
 use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, Time};
 
 #[derive(Args, Debug)]
@@ -81,8 +81,8 @@ pub(super) struct SharedFlags {
     latency: Option<Latency>,
 
     /// Output format; json prints one object per line, csv is for benchmark only
-    #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(bench::Format::ALL, bench::Format::name))]
-    format: bench::Format,
+    #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(benchmark::Format::ALL, benchmark::Format::name))]
+    format: benchmark::Format,
 
     /// Stop a script at its first error
     #[arg(long, global = true)]
@@ -168,10 +168,20 @@ impl SharedFlags {
         }
     }
 
-    pub(super) fn benchmark(&self, flags: bench::Flags) -> bench::Settings {
-        let (defaults, ClusterConfig { copies, vnodes, sync, seed, .. }) = (bench::Settings::new(flags), self.config());
+    pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
+        let (defaults, ClusterConfig { copies, vnodes, sync, seed, .. }) =
+            (benchmark::Settings::new(flags), self.config());
         let nodes = self.nodes.map_or(defaults.nodes, usize::from);
-        bench::Settings { nodes, copies, vnodes, sync, seed, level: self.consistency, format: self.format, ..defaults }
+        benchmark::Settings {
+            nodes,
+            copies,
+            vnodes,
+            sync,
+            seed,
+            level: self.consistency,
+            format: self.format,
+            ..defaults
+        }
     }
 }
 

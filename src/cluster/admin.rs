@@ -12,9 +12,9 @@ use std::sync::mpsc::Receiver;
 use std::task::{Poll, ready};
 
 use super::change::{ChangeEnd, ChangeKind};
-use super::report::{RepairReport, RestartReport, RingChangeReport};
 use super::{Cluster, NodeId, OPERATOR};
-use crate::error::{Error, outcome};
+use crate::api::error::outcome;
+use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::node::{self, Now};
 use crate::protocol::election::ELECTION_BOUND;
 use crate::protocol::ring_change::{Change, ChangeOutcome, TransferStats};
@@ -25,51 +25,6 @@ use crate::types::{MAX_VNODES, Time, check_label};
 const CHANGE_TIMEOUT: Time = Time(600_000_000);
 /// The longest wait for a leader: twice the time that a connected majority needs to elect one.
 pub(super) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);
-
-/// A command of the operator.
-#[derive(Clone, Debug)]
-pub enum AdminCommand {
-    /// Adds a node to the ring.
-    AddNode {
-        /// The name of the new node.
-        label: String,
-        /// The node gets `weight` times `vnodes` tokens.
-        weight: f64,
-        /// The node to join through; `None` for the first one that serves.
-        via: Option<String>,
-    },
-    /// Removes nodes from the ring in one change.
-    RemoveNodes {
-        /// One node, or several that are all down.
-        labels: Vec<String>,
-        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
-        force: bool,
-    },
-    /// Restarts a node that is down or whose log has failed.
-    Restart {
-        /// The name of the node.
-        label: String,
-    },
-    /// Runs anti-entropy repair on all ranges.
-    Repair,
-    /// Deletes all keys.
-    ClearData,
-}
-
-/// The result of an [`AdminCommand`].
-#[derive(Debug)]
-pub enum AdminResult {
-    /// A node has joined.
-    Added(RingChangeReport),
-    /// Nodes have left.
-    Removed(RingChangeReport),
-    /// A node has restarted.
-    Restarted(RestartReport),
-    /// The replicas are equal.
-    Repaired(RepairReport),
-    /// This many keys were deleted.
-    Cleared(u64),
-}
 
 /// An [`AdminCommand`] in progress.
 #[derive(Debug)]

@@ -11,15 +11,15 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
-use super::movement::MoveTracker;
-use super::report::{ChangeUnderWay, RepairCounts, RingChangeReport};
 use super::{Cluster, NodeId};
-use crate::error::Error;
+use crate::api::movement::MoveTracker;
+use crate::api::summary::stage_name;
+use crate::api::{ChangeUnderWay, Error, RepairCounts, RingChangeReport};
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
-use crate::sim::trace::TraceEvent;
-use crate::topology::Stage;
+use crate::ring::topology::Stage;
 use crate::types::{Key, Time, Version};
 
 /// The trace's word for a completed repair.
@@ -433,15 +433,11 @@ fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId
     (words, if let ChangeKind::Task(HandOff(node) | Restore(node)) = kind { Some(node) } else { None })
 }
 
-/// Returns the name of a stage, or `settled` if the ring is not changing.
-pub fn stage_name(stage: Option<Stage>) -> &'static str {
-    stage.map_or("settled", Stage::name)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{AdminCommand, Backing, ClusterConfig, DiskCorruption};
+    use crate::api::{AdminCommand, DiskCorruption};
+    use crate::cluster::{Backing, ClusterConfig};
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]

@@ -4,17 +4,23 @@
 //! change nothing and cause no event (DET-1). Notes in the report name what could not be checked: nodes that are down,
 //! writes in flight, a ring change under way.
 
+pub(super) mod ack_history;
+pub(super) mod checkers;
 mod control_plane;
 mod convergence;
 mod copies;
+pub(super) mod observer;
+pub mod probes;
 mod rings;
+pub mod rules;
 #[cfg(test)]
 mod tests;
 
-use super::ack_history::MAX_FINDINGS;
-use super::inspect::down_note;
-use super::{CheckReport, Cluster, Simulation};
-use crate::sim::{checkers::shown, network::MessageCounts};
+use super::check::ack_history::MAX_FINDINGS;
+use super::{Cluster, Simulation};
+use crate::api::summary::down_note;
+use crate::api::{CheckReport, MessageCounts};
+use crate::cluster::check::rules::shown;
 
 impl CheckReport {
     /// Records that an invariant was checked on a number of things, with these violations.

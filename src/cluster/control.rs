@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use super::host::Host;
-use super::{Cluster, NodeId, OPERATOR, Probe, Simulation, stage_name};
-use crate::error::Error;
+use super::{Cluster, NodeId, OPERATOR, Probe, Simulation};
+use crate::api::Error;
+use crate::api::summary::stage_name;
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::{self, MemberHealth, Node};
 use crate::protocol::agent::{Agent, AgentEvent};
 use crate::protocol::membership::MembershipEvent;
 use crate::ring::RangeMove;
-use crate::sim::trace::TraceEvent;
-use crate::topology::{Stage, Topology};
+use crate::ring::topology::{Stage, Topology};
 use crate::types::Key;
 
 impl Cluster {

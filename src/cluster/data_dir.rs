@@ -12,20 +12,20 @@ use std::sync::Arc;
 
 use super::admin::WaitTimer;
 use super::host::Host;
-use super::{Backing, Cluster, ClusterConfig, NodeId, OpenReport};
-use crate::error::Error;
+use super::{Backing, Cluster, ClusterConfig, NodeId};
+use crate::api::{Error, OpenReport};
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::{Durability, NodeConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
-use crate::sim::trace::TraceEvent;
+use crate::ring::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use crate::storage::record::RecordBody;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
-use crate::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::types::rng::RngStreams;
 use crate::types::{MAX_NODES, Time};
 

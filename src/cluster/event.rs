@@ -4,11 +4,11 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::cluster::record::trace::TraceEvent;
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::sim::trace::TraceEvent;
 use crate::types::{Entry, Key, NodeId, RangeFloor, Time, TokenRange, Version};
 
 /// Marks the number of a message that belongs to no client operation.

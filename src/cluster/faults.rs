@@ -12,7 +12,7 @@
 //! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
 //! | [trap](Trap) | one chosen message is lost, delayed or repeated, or its node is killed; or a node dies before a sync |
 //!
-//! This file keeps track of the faults. The [network](crate::sim::network) and each node's
+//! This file keeps track of the faults. The [network](crate::cluster::network) and each node's
 //! [disk wrapper](crate::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
 //! and outlive its process; a pause ends with the process.
 //!
@@ -22,14 +22,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::report::{DiskFault, Fault, FaultReport, HealReport, HealScope, KillStage};
 use super::{Cluster, NodeId, Probe, SimEvent, Simulation};
-use crate::error::Error;
+use crate::api::latency::Latency;
+use crate::api::{DiskFault, Error, Fault, FaultReport, HealReport, HealScope, KillStage};
+use crate::cluster::record::trace::TraceEvent;
 use crate::protocol::envelope::Envelope;
-use crate::sim::latency::Latency;
-use crate::sim::trace::TraceEvent;
+use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
-use crate::topology::Stage;
 use crate::types::{Partition, Time};
 
 /// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.

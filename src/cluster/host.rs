@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::OperationId;
-use super::ack_history::WriteStart;
+use super::check::ack_history::WriteStart;
+use crate::cluster::queue::EventId;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
-use crate::sim::queue::EventId;
+use crate::ring::topology::Topology;
 use crate::storage::StorageError;
-use crate::topology::Topology;
 use crate::types::{Epoch, Key, NodeId, Time, Version};
 
 /// A simulated machine. It outlives the processes that run on it.

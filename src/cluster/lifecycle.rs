@@ -14,23 +14,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ack_history::UnsyncedLoss;
+use super::check::ack_history::UnsyncedLoss;
 use super::data_dir::files_remain;
 use super::host::Host;
-use super::report::{DiskCorruption, PowerLossReport, RestartReport};
 use super::{Cluster, NodeId, Probe};
-use crate::error::Error;
+use crate::api::{DiskCorruption, Error, PowerLossReport, RestartReport};
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::{Durability, Node, NodeConfig};
 use crate::protocol::agent::Agent;
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
-use crate::sim::trace::TraceEvent;
+use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::storage::store::{Lookup, RecoveredState};
-use crate::topology::{Topology, TopologyCache};
 use crate::types::{Key, Level, Time, Version};
 
 /// The least time between two clock records, so that they stay a small part of a log.

@@ -5,10 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use super::inspect::{down_note, phase, shares};
-use super::report::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
-use super::{Cluster, NodeId, NodeStatus, StatusReport, VoterReport};
-use crate::error::Error;
+use super::inspect::phase;
+use super::{Cluster, NodeId};
+use crate::api::summary::{down_note, shares};
+use crate::api::{
+    Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeStatus, StatusReport,
+    VoterReport,
+};
 use crate::protocol::agent::Agent;
 use crate::protocol::membership::{MemberState, MemberView};
 

@@ -4,16 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::task::Poll;
 
-use super::ack_history::AckedWrite;
-use super::metrics::{Metrics, OpStatus, OperationKind};
-use super::report::{MissedWrite, OpReport, OperationCounts, ReadReport, WriteReport};
-use super::{Cluster, NodeId, OperationId, Probe, Recorder, RequestOptions, SimEvent};
-use crate::error::Error;
-use crate::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
+use super::check::ack_history::AckedWrite;
+use super::record::metrics::{Metrics, OpStatus, OperationKind};
+use super::{Cluster, NodeId, OperationId, Probe, Recorder, SimEvent};
+use crate::api::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
+use crate::api::{Error, MissedWrite, OpReport, OperationCounts, ReadReport, RequestOptions, WriteReport};
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::sim::trace::TraceEvent;
 use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Value};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.

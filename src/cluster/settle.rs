@@ -6,9 +6,9 @@
 use std::task::{Poll, ready};
 
 use super::admin::{LEADER_TIMEOUT, WaitTimer};
-use super::observer::believed;
+use super::check::observer::believed;
 use super::{Cluster, NodeId};
-use crate::error::Error;
+use crate::api::Error;
 use crate::protocol::agent::{Agent, LeaderTask};
 use crate::protocol::ring_change::ChangeOutcome;
 

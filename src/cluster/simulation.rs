@@ -7,14 +7,14 @@ use super::ClusterConfig;
 use super::data_dir::ClusterDir;
 use super::faults::Faults;
 use super::host::{Host, HostProcess, NodeMap};
-use crate::error::Error;
+use crate::api::Error;
+use crate::api::latency::Latency;
+use crate::cluster::network::Network;
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::Now;
-use crate::sim::latency::Latency;
-use crate::sim::network::Network;
-use crate::sim::trace::TraceEvent;
+use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::Store;
-use crate::topology::Topology;
 use crate::types::{NodeId, Time, Version};
 
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.

@@ -5,19 +5,19 @@
 use std::collections::BTreeMap;
 
 use super::host::{HostProcess, is_in_own_topology};
-use super::recorder::UNRECORDED;
+use super::record::recorder::UNRECORDED;
 use super::simulation::BOOTED_BEFORE;
 use super::{Cluster, NodeId, Probe, SimEvent};
-use crate::error::Error;
+use crate::api::Error;
+use crate::api::latency::Latency;
+use crate::cluster::delays::Delays;
+use crate::cluster::network::{MessageFate, Traffic, times};
+use crate::cluster::record::trace::TraceEvent;
 use crate::node::{CommitResult, Durability, Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::{Origin, Reply, Request};
-use crate::sim::delays::Delays;
-use crate::sim::latency::Latency;
-use crate::sim::network::{MessageFate, Traffic, times};
-use crate::sim::trace::TraceEvent;
 use crate::storage::log::SyncPolicy;
 use crate::types::Time;
 use crate::types::rng::Rng;

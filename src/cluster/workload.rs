@@ -10,7 +10,7 @@
 //! therefore lists such requests separately, as a [`Stall`].
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to the
-//! [ack history](super::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
+//! [ack history](super::check::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
 //!
 //! Caveats: a read begins when its coordinator has it, and a write is acknowledged when its coordinator answers. A
 //! write that power losses took from all its replicas is lost, and missing it is not stale. All clients together send
@@ -19,10 +19,9 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use super::metrics::{OpStats, OpStatus};
-use super::report::{ClientsOptions, ClientsReport, OpReport, Stall};
-use super::{Cluster, OperationId, RequestOptions, SimEvent};
-use crate::error::Error;
+use super::record::metrics::{OpStats, OpStatus};
+use super::{Cluster, OperationId, SimEvent};
+use crate::api::{ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, Stall};
 use crate::types::rng::Rng;
 use crate::types::{Key, Time, Version};
 

@@ -5,12 +5,12 @@
 
 use super::parse::FaultCommand;
 use super::{CommandError, Response, UsageError, latency};
-use crate::cluster::{
-    AdminCommand, AdminJob, AdminResult, ChangeUnderWay, Cluster, LeaderReport, MembersReport, NodeReport, OpReport,
-    OperationId, Placement, ReadReport, ReplicaCopy, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport,
-    WriteReport,
+use crate::api::error::reword_for_plan;
+use crate::api::{
+    AdminCommand, AdminResult, ChangeUnderWay, Error, LeaderReport, MembersReport, NodeReport, OpReport, Placement,
+    ReadReport, ReplicaCopy, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
 };
-use crate::error::{Error, reword_for_plan};
+use crate::cluster::{AdminJob, Cluster, OperationId};
 use crate::types::{Levels, Time};
 
 /// A request that takes time.

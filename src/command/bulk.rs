@@ -18,10 +18,8 @@ use super::error::{CommandError, lines_are};
 use super::render::counted;
 use super::response::{LoadProgress, Response};
 use super::{Milestone, ProgressFn, escape, files};
-use crate::cluster::RequestOptions;
-use crate::error::Error;
+use crate::api::{Error, RequestOptions};
 use crate::types::{Key, Time};
-use crate::wire::resp;
 
 /// The first line of a file from which `load` leaves nothing out.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
@@ -142,8 +140,8 @@ fn parse_line(line: &[u8], max_value: usize) -> Result<(Vec<u8>, Vec<u8>), &'sta
 
 /// Returns the key and the value of a line in the quoted form, or `None` for any other line.
 pub fn parse_quoted(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (key, rest) = resp::quoted(b'"', line.strip_prefix(b"\t\"")?)?;
-    let (value, rest) = resp::quoted(b'"', rest.strip_prefix(b"\t\"")?)?;
+    let (key, rest) = escape::unquote(b'"', line.strip_prefix(b"\t\"")?)?;
+    let (value, rest) = escape::unquote(b'"', rest.strip_prefix(b"\t\"")?)?;
     rest.trim_ascii().is_empty().then_some((key, value))
 }
 

@@ -8,7 +8,8 @@ use super::grammar::{self, Spec};
 use super::render::{counted, split_hint};
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
-use crate::error::{Error, unchanged};
+use crate::api::Error;
+use crate::api::error::unchanged;
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///

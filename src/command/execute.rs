@@ -4,8 +4,9 @@ use super::backend::{Backend, BackendReply, BackendRequest};
 use super::render::{clock, counted};
 use super::response::{KeyResult, LoadProgress, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk};
-use crate::cluster::{AdminCommand, Cluster, RequestOptions, down_note};
-use crate::error::Error;
+use crate::api::summary::down_note;
+use crate::api::{AdminCommand, Error, RequestOptions};
+use crate::cluster::Cluster;
 use crate::types::{Key, Levels, LimitError, Time};
 
 /// A callback that a long command calls now and then. An error from it stops a `load`.

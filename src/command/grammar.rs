@@ -10,7 +10,8 @@ pub use table::SPECS;
 
 use super::help::HelpSubject;
 use super::{Command, UsageError, latency, suggest, units};
-use crate::cluster::{EVENT_KINDS, HealScope, KillStage};
+use crate::api::{HealScope, KillStage};
+use crate::cluster::EVENT_KINDS;
 use crate::types::{Level, Time, named_enum};
 
 /// The specification of one command: its syntax, its help, and how to build it.

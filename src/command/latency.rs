@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{CommandError, UsageError, escape, files};
-use crate::sim::latency::Latency;
+use crate::api::latency::Latency;
 
 /// The prefix of a file name.
 pub(super) const FILE: &str = "file:";

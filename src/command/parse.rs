@@ -6,7 +6,7 @@ use super::grammar::{self, Args, Spec};
 use super::help::HelpSubject;
 use super::split::{Statement, Word};
 use super::{Query, UsageError};
-use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
+use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
 use crate::types::{Level, Time};
 
 /// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
@@ -20,7 +20,7 @@ pub enum Command {
     PlanAddNode { id: String, weight: f64 },
     /// `plan removenode ID ..`
     PlanRemoveNode { ids: Vec<String> },
-    /// `compare`, `balance` and the other commands of [`crate::answers`].
+    /// `compare`, `balance` and the other commands of [`crate::tools::calculators`].
     Query(Query),
     /// `repair`
     Repair,

@@ -1,4 +1,4 @@
-//! The arguments of a command that [`crate::answers`] answers.
+//! The arguments of a command that [`crate::tools::calculators`] answers.
 
 use std::ops::RangeInclusive;
 

@@ -1,13 +1,12 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
 use super::help::HelpSubject;
-use crate::cluster::{
-    ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FaultReport, HealReport,
-    LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement, PowerLossReport,
-    ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport, StatsReport,
-    StatusReport, WriteReport,
+use crate::api::{
+    ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation, FaultReport,
+    HealReport, LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement,
+    PowerLossReport, ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport,
+    StatsReport, StatusReport, WriteReport,
 };
-use crate::error::Error;
 use crate::types::{Key, Levels, Time};
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.

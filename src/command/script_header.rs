@@ -9,8 +9,8 @@ use std::str::FromStr;
 
 use super::files::TRUST_HINT;
 use super::{FileAccess, escape, latency};
+use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
-use crate::sim::latency::Latency;
 use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
 
 /// The cluster settings that a script may choose.

@@ -12,7 +12,6 @@
 
 use super::error::UsageError;
 use super::escape;
-use crate::wire::resp;
 
 /// One word of a statement.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -98,7 +97,7 @@ impl<'a> Statements<'a> {
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
         let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
         let (text, rest) = if *quote == b'"' {
-            let (text, rest) = resp::quoted(*quote, inner).ok_or_else(unclosed)?;
+            let (text, rest) = escape::unquote(*quote, inner).ok_or_else(unclosed)?;
             check_escapes(&inner[..inner.len() - rest.len() - 1])?;
             (text, rest)
         } else {

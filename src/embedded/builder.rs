@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{Error, KeyValueStore, open};
-use crate::error::Error as ClusterError;
+use crate::api::Error as ClusterError;
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
 use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};

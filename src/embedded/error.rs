@@ -5,7 +5,8 @@
 
 use std::fmt;
 
-use crate::error::{Error as ClusterError, known_nodes, reasons, unchanged};
+use crate::api::Error as ClusterError;
+use crate::api::error::{known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
 use crate::types::LimitError;
 

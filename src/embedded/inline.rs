@@ -13,12 +13,12 @@ mod commit_round;
 mod nodes;
 mod running_op;
 
-use crate::clock::time::ProcessClock;
 use crate::node::Replica;
+use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::storage::cache::CacheIndex;
-use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::sync::{Arc, ArcSwap, Guard};
-use crate::topology::{Need, NoPlan, Topology};
+use crate::types::clock::time::ProcessClock;
+use crate::types::sync::atomic::{AtomicU64, Ordering};
+use crate::types::sync::{Arc, ArcSwap, Guard};
 use crate::types::{Key, NodeId};
 
 use commit_round::CommitRound;

@@ -5,17 +5,17 @@ use std::slice;
 use super::builder::StoreSettings;
 use super::inline::{FinishedOp, InlineDriver, RunningOp};
 use super::locks::{LockStripes, RingGuard, RingLock};
-use crate::error::Error;
-use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::api::Error;
+use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
+use crate::ring::topology::{NoPlan, Topology};
 use crate::storage::StorageError;
 use crate::storage::directory::Directory;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::sync::Arc;
-use crate::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use crate::sync::process::OwnerProcess;
-use crate::topology::{NoPlan, Topology};
+use crate::types::sync::Arc;
+use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use crate::types::sync::process::OwnerProcess;
 use crate::types::{Entry, Key, Level, LimitError, NodeId, Time, Value};
 
 /// The state behind a [`KeyValueStore`](super::KeyValueStore).

@@ -5,13 +5,13 @@ use std::vec;
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
-use crate::error::Error as ClusterError;
+use crate::api::Error as ClusterError;
 use crate::node::Replica;
 use crate::protocol::operation::NodeList;
+use crate::ring::topology::Topology;
 use crate::storage::store::KeyListing;
-use crate::sync::Arc;
-use crate::sync::atomic::Ordering;
-use crate::topology::Topology;
+use crate::types::sync::Arc;
+use crate::types::sync::atomic::Ordering;
 use crate::types::{ByToken, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 /// An iterator over keys and their values, made by [`KeyValueStore::iter`] or [`KeyValueStore::scan_prefix`].

@@ -5,10 +5,10 @@
 
 use std::cell::Cell;
 
-use crate::sync::{
+use crate::types::Token;
+use crate::types::sync::{
     Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError, thread_local,
 };
-use crate::types::Token;
 
 /// Enough stripes that threads on different keys hardly ever meet. Under shuttle they are meant to.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::inner::StoreInner;
 use super::repair::GcSchedule;
-use crate::sync::atomic::{AtomicBool, Ordering};
-use crate::sync::thread::{self, JoinHandle};
-use crate::sync::{Arc, Weak};
+use crate::types::sync::atomic::{AtomicBool, Ordering};
+use crate::types::sync::thread::{self, JoinHandle};
+use crate::types::sync::{Arc, Weak};
 
 /// Half of the sync interval, so that a sync is late by no more than that.
 const INTERVAL: Duration = Duration::from_millis(50);

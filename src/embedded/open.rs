@@ -9,21 +9,21 @@ use std::path::Path;
 
 use super::builder::StoreSettings;
 use super::inner::StoreInner;
-use crate::clock::boot_id;
-use crate::error::Error;
+use crate::api::Error;
 use crate::node::Replica;
 use crate::protocol::envelope::RunId;
 use crate::protocol::ring_change::Change;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
+use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::record::RecordBody;
 use crate::storage::store::RecoveredState;
-use crate::sync::Arc;
-use crate::topology::{Topology, TopologyCache};
+use crate::types::clock::boot_id;
+use crate::types::sync::Arc;
 use crate::types::{Epoch, NodeId, Version};
 
 /// The size limit of a segment in memory: 4 MiB. Small segments are merged sooner, and so take less memory.

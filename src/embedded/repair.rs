@@ -5,10 +5,10 @@
 
 use super::inner::StoreInner;
 use super::locks::RingGuard;
-use crate::error::Error;
+use crate::api::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, RingChange, TransferStats};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 use crate::types::{Epoch, Time};
 
 /// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.

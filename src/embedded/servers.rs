@@ -3,15 +3,15 @@
 use super::inner::StoreInner;
 use super::locks::RingGuard;
 use super::{Error, KeyValueStore, listing};
-use crate::error::Error as ClusterError;
+use crate::api::Error as ClusterError;
 use crate::node::Replica;
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::Member;
+use crate::ring::topology::{Topology, TopologyRecord};
 use crate::storage::log::Log;
-use crate::sync::atomic::Ordering;
-use crate::sync::{Arc, thread};
-use crate::topology::{Topology, TopologyRecord};
+use crate::types::sync::atomic::Ordering;
+use crate::types::sync::{Arc, thread};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
 /// Is called with each request of a ring change, and its receiver.

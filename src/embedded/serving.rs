@@ -7,14 +7,14 @@ use super::KeyValueStore;
 use super::inline::{FinishedOp, RunningOp};
 use super::inner::{StoreInner, planned};
 use super::listing::{MergedScan, PAGE};
-use crate::error::Error;
-use crate::error::outcome::ReadOrWrite;
+use crate::api::Error;
+use crate::api::error::outcome::ReadOrWrite;
 use crate::node::Replica;
 use crate::protocol::operation::Outcome;
 use crate::protocol::ring_change::TransferStats;
-use crate::sync::atomic::Ordering;
-use crate::sync::{Arc, RwLockReadGuard};
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
+use crate::types::sync::atomic::Ordering;
+use crate::types::sync::{Arc, RwLockReadGuard};
 use crate::types::{Entry, Key, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value, Version};
 
 /// Every batch shares the stripe of this token, so a thread that owns it shuts all batches out.

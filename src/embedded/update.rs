@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore, locks, micros};
-use crate::error::Error as ClusterError;
+use crate::api::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
 
 impl KeyValueStore {

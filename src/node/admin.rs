@@ -10,8 +10,8 @@ use crate::protocol::agent::ChangeId;
 use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
-use crate::sync::Arc;
-use crate::topology::{Topology, TopologyRecord, founding_voters};
+use crate::ring::topology::{Topology, TopologyRecord, founding_voters};
+use crate::types::sync::Arc;
 use crate::types::{MAX_NODES, NodeId};
 
 /// The reason why a ring change was not started.

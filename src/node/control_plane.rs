@@ -6,9 +6,9 @@ use crate::protocol::agent::{Agent, AgentEvent, AgentOutbox, ChangeRequest, Dura
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::membership::MembershipEvent::{Refuted, Returned};
 use crate::protocol::message::Request;
-use crate::sync::Arc;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::Time;
+use crate::types::sync::Arc;
 
 impl Node {
     /// Starts an election at once. If all nodes start together, there is no leader to wait for.

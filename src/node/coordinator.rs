@@ -9,7 +9,7 @@ use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
-use crate::topology::Need;
+use crate::ring::topology::Need;
 use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version};
 
 /// A client's request to a node.

@@ -1,8 +1,8 @@
 //! The reasons why a running node cannot serve clients. `kvsim node` prints them, and `/healthz` reports them.
 
 use super::Node;
+use crate::ring::topology::Stage;
 use crate::storage::StorageError;
-use crate::topology::Stage;
 
 /// The reason why a node cannot serve. Its text has a code, says what is wrong, and ends with what to do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

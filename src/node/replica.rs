@@ -18,13 +18,13 @@ use crate::protocol::hlc::is_from_future;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::witness::{LogMark, Witness};
+use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{LogIdentity, LogPosition};
 use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
-use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
-use crate::topology::{Topology, TopologyCache};
+use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::types::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time};
 
 /// A reply that may leave once its durability is reached.

@@ -11,9 +11,9 @@ use super::*;
 use crate::protocol::operation::{Outcome, RETRY_EVERY, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
+use crate::ring::topology::{Need, TopologyCache, founding_voters};
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
-use crate::topology::{Need, TopologyCache, founding_voters};
 use crate::types::rng::Rng;
 use crate::types::{Epoch, Key, Level, TokenRange};
 

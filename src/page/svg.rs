@@ -4,7 +4,8 @@ mod plots;
 
 use std::f64::consts::TAU;
 
-use crate::cluster::{Cluster, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::cluster::Cluster;
 use crate::command::render::{counted, is_same_loss, participants, percent, timespan};
 use crate::types::{Time, escape};
 pub use plots::{findings, plot};

@@ -27,7 +27,7 @@ pub use leader::{ChangeId, ChangeRequest, LeaderTask};
 use super::election::{Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState};
 use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
 use super::ring_change::{ChangeOutcome, SILENCE_TIMEOUT, TransferStats};
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Limits, NodeId, Time};
 
 /// A message between agents. Each may be lost, late, repeated or reordered.

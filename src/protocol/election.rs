@@ -53,7 +53,7 @@ use std::sync::Arc;
 
 use self::ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
 use super::quorum::Tally;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{NodeId, Time};
 use hard_state::{JointVoters, PendingSync};
 

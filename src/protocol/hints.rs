@@ -15,7 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Entry, Key, Limits, NodeId, Time, Version, named_enum};
 
 /// The limits of one node's hints.

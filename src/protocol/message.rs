@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::membership::DataHealth;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
 
 /// A request to a replica.

@@ -47,7 +47,7 @@ pub use node_list::NodeList;
 pub use put::MAX_NEW_VERSIONS;
 
 use super::message::{Refusal, Reply, Request};
-use crate::topology::{Need, NoPlan, Topology};
+use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// The time after which a silent replica gets the request again: 50 ms, about fifty round trips on a local network.

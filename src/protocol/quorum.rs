@@ -8,7 +8,7 @@
 //! Caveat: the tally counts every vote that it is given. [`Operation`](super::operation::Operation) checks that a
 //! node was asked, and that its answer belongs to this operation.
 
-use crate::topology::Need;
+use crate::ring::topology::Need;
 use crate::types::NodeId;
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use self::repair::Repair;
 use self::run::{ChangePhase, ChangeRun};
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;
-use crate::topology::{Stage, Topology};
+use crate::ring::topology::{Stage, Topology};
 use crate::types::{Limits, NodeId, Time, Version};
 
 /// A change that a leader can run.

@@ -1,4 +1,4 @@
-//! RING-1 to RING-5 against the naive ring. RING-6 is tried where plans are made, in `topology/tests.rs`.
+//! RING-1 to RING-5 against the naive ring. RING-6 is tried where plans are made, in `ring/topology/tests.rs`.
 
 use std::collections::BTreeSet;
 

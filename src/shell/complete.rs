@@ -4,7 +4,8 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::{EVENT_KINDS, KillStage};
+use crate::api::KillStage;
+use crate::cluster::EVENT_KINDS;
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
 use crate::types::Level;

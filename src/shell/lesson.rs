@@ -8,17 +8,17 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::Printer;
+use super::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH, NextChapter};
 use super::save::SessionExport;
 use super::script::{file_error, file_name, unreadable};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
 use super::simulated::SimSession;
 use super::undo::is_inspection;
+use crate::api::Error;
+use crate::api::recording::QuizQuestion;
 use crate::cluster::Backing;
 use crate::command::render::fold;
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, files};
-use crate::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH, NextChapter};
-use crate::error::Error;
-use crate::sim::recording::QuizQuestion;
 
 /// A lesson that is being played.
 pub struct OpenLesson {

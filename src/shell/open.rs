@@ -6,13 +6,14 @@ use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
 use super::{Printer, SessionOptions, ShellError};
-use crate::clock::boot_id;
-use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
+use crate::api::error::first_names;
+use crate::api::{Error, OpenReport};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::escape;
 use crate::command::render::counted;
 use crate::command::script_header::DEFAULT_NODES;
-use crate::error::{Error, first_names};
 use crate::storage::directory::LockedDir;
+use crate::types::clock::boot_id;
 use crate::types::{Level, Levels};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.

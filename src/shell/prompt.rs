@@ -22,13 +22,13 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
 use super::complete::{self, KnownNames};
+use super::demo::NextChapter;
 use super::session::{Flow, LineOrigin, Session};
 use super::{CtrlC, ShellError, is_on_terminal};
-use crate::clock::time::MonotonicClock;
 use crate::command::grammar::ArgKind;
 use crate::command::split;
-use crate::demo::NextChapter;
 use crate::types::Time;
+use crate::types::clock::time::MonotonicClock;
 
 const PROMPT: &str = "kvsim> ";
 /// The hint on every further line of a quote.

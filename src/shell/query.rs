@@ -1,18 +1,18 @@
-//! Runs a query of [`crate::answers`], such as `compare`, as a command of the program.
+//! Runs a query of [`crate::tools::calculators`], such as `compare`, as a command of the program.
 
 use std::io::ErrorKind;
 
 use super::save::SaveTarget;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, prompt};
-use crate::answers;
 use crate::command::{CommandError, Query, Response};
+use crate::tools::calculators;
 
 /// Answers a query from the command line, without a session.
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_query(query, "kvsim", None, prompt::confirm)?;
     let mut output = Printer::standard(format, false);
     let interrupt = CtrlC::listen(None);
-    let findings = answers::answer(query, None, interrupt.flag());
+    let findings = calculators::answer(query, None, interrupt.flag());
     let findings = match findings.inspect_err(|error| output.failure(Some(query.spec.name), error, None)) {
         Ok(findings) => findings,
         Err(CommandError::Stopped { .. }) => return Ok(SessionStatus::Interrupted),

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{io, mem};
 
+use super::demo::{self, Chapter};
 use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
 use super::prompt::{self, LineEditor};
 use super::save::{SaveTarget, SessionExport, not_written};
@@ -13,13 +14,12 @@ use super::script::{Script, file_error, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
 use super::simulated::SimSession;
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
-use crate::bench::{self, BenchError};
-use crate::campaign::{self, CampaignConfig};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
-use crate::demo::{self, Chapter};
 use crate::page::svg;
+use crate::tools::benchmark::{self, BenchError};
+use crate::tools::campaign::{self, CampaignConfig};
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
@@ -155,7 +155,7 @@ pub fn benchmark(
     } else {
         (TextStyle::default(), &mut output.notes)
     };
-    let ran = bench::run(&settings, style, &interrupt.flag(), out, &mut notes);
+    let ran = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
         return Err(demo::stopped("benchmark"));
     }
@@ -170,16 +170,16 @@ pub fn benchmark(
 }
 
 /// Returns the settings of a short benchmark, as close to `cluster` as possible.
-fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
+fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> benchmark::Settings {
     let flags =
-        bench::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
-    let usual = bench::Settings { duration: WORKLOAD_DURATION, ..bench::Settings::new(flags) };
+        benchmark::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
+    let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
     let ClusterConfig { copies, vnodes, sync, levels, seed, .. } = *cluster.config();
     let nodes = Some(cluster.members().len()).filter(|nodes| (1..=MAX_NODES).contains(nodes)).unwrap_or(usual.nodes);
-    let format = if format == OutputFormat::Json { bench::Format::Json } else { bench::Format::Text };
-    let settings = bench::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
+    let format = if format == OutputFormat::Json { benchmark::Format::Json } else { benchmark::Format::Text };
+    let settings = benchmark::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
     // A level that so few nodes cannot reach would measure nothing.
-    if settings.validate().is_ok() { settings } else { bench::Settings { level: Default::default(), ..settings } }
+    if settings.validate().is_ok() { settings } else { benchmark::Settings { level: Default::default(), ..settings } }
 }
 
 const CHAPTER_NUMBER: &str = "the number of a chapter";

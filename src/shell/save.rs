@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use super::prompt;
 use super::script::{file_error, file_name};
+use crate::api::recording::{RecordedEvent, Recording};
 use crate::command::files::{is_data_dir, parent, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
-use crate::sim::recording::{RecordedEvent, Recording};
 
 /// A session in every form in which it can be saved.
 pub struct SessionExport {

@@ -7,12 +7,12 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, mem, thread};
 
 use super::LineSource;
+use super::demo;
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::TYPED_BY_LESSON;
 use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
 use crate::command::{CommandError, FileAccess, escape};
-use crate::demo;
 
 /// A line without its end, or `None` after the last. An error of the kind `Interrupted` stands for Ctrl-C.
 pub type NextLine = Option<io::Result<Vec<u8>>>;

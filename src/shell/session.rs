@@ -10,14 +10,14 @@ use super::save::{self, SaveTarget};
 use super::script::{Script, file_error};
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, open, sandbox};
-use crate::answers;
-use crate::clock::time::MonotonicClock;
 use crate::command::render::timespan;
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Backend, Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
-use crate::serve::client::LiveClient;
+use crate::remote::LiveClient;
+use crate::tools::calculators;
 use crate::types::Key;
+use crate::types::clock::time::MonotonicClock;
 
 /// The way to go on after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -379,7 +379,7 @@ impl Session {
             Command::Demo { chapter } => sandbox::demo_command(chapter, cluster, output, interrupt, editor)?,
             Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
-                let findings = answers::answer(&query, Some(cluster), interrupt.flag())?;
+                let findings = calculators::answer(&query, Some(cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }

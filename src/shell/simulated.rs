@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use super::demo::ChapterStep;
 use super::save::SessionExport;
 use super::undo::UndoLog;
 use super::{CtrlC, Printer};
-use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
+use crate::api::recording::RecordedEvent;
+use crate::api::{Error, OpenReport};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
 use crate::command::render::{TextStyle, duration_literal, text};
 use crate::command::{Command, CommandError, ParsedCommand, Response, escape};
-use crate::demo::ChapterStep;
-use crate::error::Error;
 use crate::page::svg;
-use crate::sim::recording::RecordedEvent;
 use crate::types::{Levels, Time};
 
 /// An open cluster that is being recorded.

@@ -6,16 +6,16 @@ use std::time::Duration;
 use std::{io, mem};
 
 use super::complete::{self, KnownNames};
+use super::demo;
 use super::lesson::{LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::SimSession;
 use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
-use crate::clock::time::MonotonicClock;
 use crate::command::files;
-use crate::demo;
 use crate::page::{self, LiveState, PageData};
-use crate::serve::http::ui::{Completion, PageInput, UiServer};
+use crate::server::http::ui::{Completion, PageInput, UiServer};
 use crate::types::Time;
+use crate::types::clock::time::MonotonicClock;
 
 /// Serves the page on `port` of 127.0.0.1 (0 for any free one), and runs its commands until Ctrl-C.
 ///

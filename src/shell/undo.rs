@@ -19,7 +19,8 @@ use tempfile::SpooledTempFile;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::CtrlC;
-use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, ReplayPoint};
+use crate::api::Fault;
+use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;

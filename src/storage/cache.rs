@@ -21,7 +21,7 @@ use std::mem::{self, offset_of};
 
 use super::cache_line::{CacheLine, LINE_BYTES, prefetch_bytes};
 use super::lock;
-use crate::sync::{Mutex, MutexGuard};
+use crate::types::sync::{Mutex, MutexGuard};
 use crate::types::{Key, Token, Value, Version};
 
 #[cfg(test)]

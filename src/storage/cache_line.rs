@@ -1,7 +1,7 @@
 //! Alignment and prefetching for the table and the cache. Nothing here changes a result; it only saves time.
 
-use crate::sync::Arc;
-use crate::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
+use crate::types::sync::Arc;
+use crate::types::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
 /// A value that begins at a cache line of the processor, and that can be prefetched.
 ///

@@ -54,7 +54,7 @@ use self::locking::DirLock;
 use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
 use super::{StorageError, lock};
-use crate::sync::{Arc, Mutex};
+use crate::types::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
 
 named_enum! {

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 mod faulty;
 mod memory;

@@ -29,7 +29,7 @@ use super::log::segments::Segment;
 use super::log::writer::WrittenEnd;
 use super::log::{self, Location, Log, LogIdentity, LogRecovery};
 use super::record::{Record, SegmentHeader};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 use scan::LogScan;
 
 /// Recovers or creates a log. Returns its closed segments (oldest first), its end, and a report.

@@ -27,8 +27,8 @@ use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecover
 use super::record::{HEADER_BYTES, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
-use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::sync::{Arc, Mutex, MutexGuard};
+use crate::types::sync::atomic::{AtomicU64, Ordering};
+use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
 use merge::MergeState;

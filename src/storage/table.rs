@@ -18,7 +18,7 @@ use super::cache::CacheIndex;
 use super::cache_line::{CacheLine, LINE_BYTES, LineAddresses};
 use super::lock;
 use super::log::Location;
-use crate::sync::{Mutex, MutexGuard};
+use crate::types::sync::{Mutex, MutexGuard};
 use crate::types::{Entry, Key, KeyCounts, RangeFloor, Time, Token, TokenRange, Value, Version};
 pub use counts::{Usage, UsageBySegment, digest_of, total_usage};
 use floors::Floors;

@@ -89,5 +89,36 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
 /// The characters of a word that a message repeats. Every node label fits.
 const MAX_SHOWN: usize = 64;
 
+/// Returns the unescaped text up to the closing `quote`, and the bytes after it, or `None` if it is not closed.
+///
+/// Inside single quotes the only escape is `\'`.
+pub fn unquote(quote: u8, mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    let hex = |digit: &u8| char::from(*digit).to_digit(16).map(|value| value as u8);
+    let mut word = Vec::new();
+    loop {
+        let (byte, length) = match rest {
+            [byte, after @ ..] if *byte == quote => return Some((word, after)),
+            [b'\\', b'x', high, low, ..] if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => {
+                (hex(high)? << 4 | hex(low)?, 4)
+            }
+            [b'\\', escaped, ..] if quote == b'"' || *escaped == quote => (unescape(*escaped), 2),
+            _ => (*rest.first()?, 1),
+        };
+        word.push(byte);
+        rest = &rest[length..];
+    }
+}
+
+fn unescape(byte: u8) -> u8 {
+    match byte {
+        b'n' => b'\n',
+        b'r' => b'\r',
+        b't' => b'\t',
+        b'b' => 8,
+        b'a' => 7,
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests;

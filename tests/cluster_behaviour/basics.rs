@@ -1,8 +1,8 @@
 //! One command after the other.
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT, RequestOptions};
-use kvsim::error::Error;
-use kvsim::types::{Level, Levels, Time};
+use kvsim::api::{Error, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT};
+use kvsim::internals::types::{Level, Levels, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

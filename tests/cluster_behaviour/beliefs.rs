@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::cluster::{Cluster, EVENT_KINDS, MembersReport, NodeStatus};
-use kvsim::protocol::election::ELECTION_BOUND;
-use kvsim::protocol::membership::MembershipOptions;
-use kvsim::types::Time;
+use kvsim::api::{MembersReport, NodeStatus};
+use kvsim::cluster::Cluster;
+use kvsim::internals::EVENT_KINDS;
+use kvsim::internals::protocol::election::ELECTION_BOUND;
+use kvsim::internals::protocol::membership::MembershipOptions;
+use kvsim::internals::types::Time;
 
 use super::{cluster_of, small};
 
@@ -94,7 +96,7 @@ fn each_side_of_a_partition_believes_the_other_dead() {
     let told: Vec<_> = seen.iter().map(|node| (node.vitality, node.load_bytes.is_some())).collect();
     let (up, down) = (NodeStatus::Up, NodeStatus::Down);
     assert_eq!(told, [(up, true), (up, false), (down, false), (down, false), (down, false)]);
-    cluster.heal(kvsim::cluster::HealScope::All);
+    cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
     let beliefs = cluster.member_views(None).unwrap();
     assert!(beliefs.members.iter().all(|row| row.state == "up"), "{beliefs:?}");
@@ -174,7 +176,7 @@ fn what_the_control_plane_concludes_reads_as_a_sentence() {
     cluster.advance(Time::SECOND);
     cut(&mut cluster);
     cluster.advance(death_bound());
-    cluster.heal(kvsim::cluster::HealScope::All);
+    cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(Time(10_000_000));
     let said = |kind: &str| {
         let events = cluster.events(usize::MAX, None, Some(kind)).unwrap();

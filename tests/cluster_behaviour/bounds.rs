@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::protocol::election::ELECTION_BOUND;
-use kvsim::protocol::membership::MembershipOptions;
-use kvsim::types::Time;
-use kvsim::types::rng::Rng;
+use kvsim::internals::protocol::election::ELECTION_BOUND;
+use kvsim::internals::protocol::membership::MembershipOptions;
+use kvsim::internals::types::Time;
+use kvsim::internals::types::rng::Rng;
 
 use super::{cluster_of, small};
 

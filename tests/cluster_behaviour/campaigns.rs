@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::cluster::{Cluster, ClusterConfig, HealScope};
-use kvsim::storage::log::SyncPolicy;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::api::HealScope;
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{cluster_of, fill, small};

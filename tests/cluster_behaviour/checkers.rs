@@ -2,11 +2,12 @@
 //!
 //! Where the order of a few messages matters, a test tries many moments.
 
-use kvsim::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
-use kvsim::campaign::seed_run::{SeedOutcome, play};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, HealScope, RequestOptions, Trap, TrapEffect};
-use kvsim::storage::log::SyncPolicy;
-use kvsim::types::{Level, Limits, Time};
+use kvsim::api::{DiskCorruption, HealScope, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use kvsim::internals::campaign::seed_run::{SeedOutcome, play};
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::{Level, Limits, Time};
 
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};

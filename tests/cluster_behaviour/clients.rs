@@ -1,8 +1,9 @@
 //! Simulated clients.
 
-use kvsim::cluster::{ClientsOptions, ClientsReport, Cluster, ClusterConfig, RequestOptions};
-use kvsim::sim::latency::Latency;
-use kvsim::types::{Level, Time};
+use kvsim::api::latency::Latency;
+use kvsim::api::{ClientsOptions, ClientsReport, RequestOptions};
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};

@@ -1,7 +1,8 @@
 //! Clocks that are wrong by an hour: set back, ahead, and right again.
 
-use kvsim::cluster::{Cluster, HealScope, RequestOptions};
-use kvsim::types::{Level, Time};
+use kvsim::api::{HealScope, RequestOptions};
+use kvsim::cluster::Cluster;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

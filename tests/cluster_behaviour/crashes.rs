@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, OpenReport, RequestOptions};
-use kvsim::storage::directory::LockedDir;
-use kvsim::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
-use kvsim::types::{Level, Time};
+use kvsim::api::{DiskCorruption, OpenReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::storage::directory::LockedDir;
+use kvsim::internals::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};

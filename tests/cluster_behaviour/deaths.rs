@@ -1,9 +1,9 @@
 //! Nodes that are killed, stay away, return, or are given up.
 
-use kvsim::cluster::{Cluster, ClusterConfig, HealScope, OpReport, RequestOptions};
-use kvsim::error::Error;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::api::{Error, HealScope, OpReport, RequestOptions};
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};
@@ -459,7 +459,7 @@ fn a_node_that_returns_unheard_hands_over_when_it_is_heard() {
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, Vec::<String>::new());
-    cluster.heal(kvsim::cluster::HealScope::All);
+    cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(Time(6_000_000));
     assert!(cluster.get(b"key1", &via).is_ok());
     assert_filled(&mut cluster, 30);

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, DiskFault, OpenReport, RequestOptions};
-use kvsim::error::Error;
-use kvsim::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
-use kvsim::types::{Level, Time};
+use kvsim::api::{DiskCorruption, DiskFault, Error, OpenReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -39,7 +39,7 @@ fn a_full_disk_reads_and_takes_no_write_until_restarted() {
         }
         error => panic!("{error}"),
     }
-    cluster.advance(kvsim::types::Time(3_000_000));
+    cluster.advance(kvsim::internals::types::Time(3_000_000));
     assert!(cluster.nodes().iter().all(|node| node.state == "read-only"));
     assert_filled(&mut cluster, 10);
     disk.set_room(None);

@@ -1,13 +1,13 @@
 //! Faults that are turned on, each alone and many at once: what clients are told, what the operator sees, and that
 //! nothing acknowledged is lost.
 
-use kvsim::cluster::{Cluster, ClusterConfig, DiskFault, Fault, HealScope, RequestOptions};
-use kvsim::error::Error;
-use kvsim::protocol::membership::MembershipOptions;
-use kvsim::sim::latency::Latency;
-use kvsim::storage::log::SyncPolicy;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::api::latency::Latency;
+use kvsim::api::{DiskFault, Error, Fault, HealScope, RequestOptions};
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::protocol::membership::MembershipOptions;
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{at, cluster_of, fill, small};
@@ -412,7 +412,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
     let mut cluster = cluster_of(5, small(seed));
     let mut rng = Rng::from_seed(seed);
     let mut workload = Workload::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
-        matches!(error.code(), "KV-E201" | "KV-E202") || matches!(error, kvsim::error::Error::ReplicaDisks { .. })
+        matches!(error.code(), "KV-E201" | "KV-E202") || matches!(error, kvsim::api::Error::ReplicaDisks { .. })
     });
     for _ in 0..20 {
         break_something(&mut cluster, &mut rng, with_skew);

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::cluster::{DiskFault, HealScope, RequestOptions, RingChangeReport, Trap, TrapEffect};
-use kvsim::error::Error;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::api::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
+use kvsim::cluster::{Trap, TrapEffect};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::*;

@@ -1,9 +1,9 @@
 //! HINT-1 and HINT-2: what a coordinator keeps for replicas out of reach, and what becomes of it.
 
-use kvsim::cluster::{Cluster, ClusterConfig, RequestOptions};
-use kvsim::error::Error;
-use kvsim::protocol::hints::{HintCounts, HintOptions, HintOutcome};
-use kvsim::types::{Level, Time};
+use kvsim::api::{Error, RequestOptions};
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::protocol::hints::{HintCounts, HintOptions, HintOutcome};
+use kvsim::internals::types::{Level, Time};
 
 use super::{at, cluster_of, small};
 
@@ -145,7 +145,7 @@ fn a_partition_that_heals_has_its_hints_delivered_by_both_sides() {
         let _ = cluster.put(format!("right{key}").as_bytes(), b"new", &one("node4"));
     }
     assert!(hints(&cluster).pending > 30);
-    cluster.heal(kvsim::cluster::HealScope::All);
+    cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(NOTICED);
     let counts = hints(&cluster);
     assert_eq!((counts.pending, counts.ended(HintOutcome::Delivered)), (0, counts.created), "{counts:?}");

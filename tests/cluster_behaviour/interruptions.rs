@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::cluster::{Cluster, RequestOptions};
-use kvsim::error::Error;
-use kvsim::types::Time;
+use kvsim::api::{Error, RequestOptions};
+use kvsim::cluster::Cluster;
+use kvsim::internals::types::Time;
 
 use super::workload::assert_sound;
 use super::{assert_filled, cluster_of, fill, small};
@@ -43,7 +43,7 @@ fn a_ring_change_goes_on_by_itself() {
 #[test]
 fn time_stops_where_it_is() {
     let mut cluster = cluster_of(3, small(1));
-    cluster.start_put(b"a", b"1", &kvsim::cluster::RequestOptions::default()).unwrap();
+    cluster.start_put(b"a", b"1", &kvsim::api::RequestOptions::default()).unwrap();
     let flag = stopped(&mut cluster);
     let before = cluster.now();
     cluster.advance(Time::SECOND);

@@ -2,10 +2,10 @@
 //! the change is completed or comes to nothing whole (MOVE-4), and no client fails but those whose coordinator the
 //! leader was.
 
-use kvsim::cluster::{Cluster, HealScope, KillStage};
-use kvsim::error::Error;
-use kvsim::protocol::election::ELECTION_BOUND;
-use kvsim::types::{Level, Time};
+use kvsim::api::{Error, HealScope, KillStage};
+use kvsim::cluster::Cluster;
+use kvsim::internals::protocol::election::ELECTION_BOUND;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, small};

@@ -1,8 +1,9 @@
 //! Looking at a cluster: plans, shares, figures and stories. None of it changes anything.
 
-use kvsim::cluster::{Cluster, Explanation, MessageEnd, NodeStatus, OpReport, RequestOptions, TracedMessage};
-use kvsim::command::{Response, execute, parse, split};
-use kvsim::types::{Level, Time};
+use kvsim::api::{Explanation, MessageEnd, NodeStatus, OpReport, RequestOptions, TracedMessage};
+use kvsim::cluster::Cluster;
+use kvsim::internals::command::{Response, execute, parse, split};
+use kvsim::internals::types::{Level, Time};
 
 use super::{at, cluster_of, fill, small};
 
@@ -26,7 +27,7 @@ fn a_plan_says_what_the_change_then_does_and_changes_nothing() {
             (done.tokens, done.moved_keys, done.copied, done.minimum, done.copies)
         );
         assert_eq!((planned.fair_share, planned.modulo_moved), (done.fair_share, done.modulo_moved));
-        let pairs = |report: &kvsim::cluster::RingChangeReport| {
+        let pairs = |report: &kvsim::api::RingChangeReport| {
             let pairs = report.pairs.iter();
             pairs.map(|pair| (pair.from.clone(), pair.to.clone(), pair.keys, pair.bytes)).collect::<Vec<_>>()
         };
@@ -51,7 +52,7 @@ fn plans_come_true_whatever_the_seed() {
         let weight = if seed % 2 == 0 { 1.0 } else { 2.5 };
         let plan = cluster.plan_add_node("joiner", weight).unwrap();
         let added = cluster.add_node("joiner", weight).unwrap();
-        let told = |report: &kvsim::cluster::RingChangeReport| format!("{:?}", report.pairs);
+        let told = |report: &kvsim::api::RingChangeReport| format!("{:?}", report.pairs);
         assert_eq!(told(&plan.change), told(&added), "seed {seed}");
         assert_eq!((plan.change.copied, added.copied), (added.minimum, added.minimum), "seed {seed}");
         assert_eq!(plan.bytes(), added.pairs.iter().map(|pair| pair.bytes).sum::<u64>());
@@ -90,8 +91,7 @@ fn a_plan_names_every_member_and_its_share_before_and_after() {
     let plan = cluster.plan_add_node("node0", 1.0).unwrap();
     let told: Vec<(&str, &str)> = plan.members.iter().map(|member| (&*member.id, member.status)).collect();
     assert_eq!(told, [("node0", "joining"), ("node1", "valid"), ("node2", "down"), ("node3", "valid")]);
-    for share in
-        [|member: &kvsim::cluster::PlannedMember| member.ring, |member: &kvsim::cluster::PlannedMember| member.pending]
+    for share in [|member: &kvsim::api::PlannedMember| member.ring, |member: &kvsim::api::PlannedMember| member.pending]
     {
         let all: f64 = plan.members.iter().map(share).sum();
         assert!((all - 1.0).abs() < 1e-9, "{all}");
@@ -219,7 +219,7 @@ fn a_story_has_every_message_of_its_operation() {
     assert!(
         story.messages.iter().filter(|message| message.what == "put").all(|put| put.version == Some(report.version))
     );
-    let answered = |message: &&kvsim::cluster::TracedMessage| {
+    let answered = |message: &&kvsim::api::TracedMessage| {
         message.what == "stored"
             && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
     };

@@ -1,7 +1,8 @@
 //! How much a ring change moves: what it must, counted at the receivers, and nothing between the others.
 
-use kvsim::cluster::{Cluster, ClusterConfig, RequestOptions, RingChangeReport};
-use kvsim::types::{Level, Time};
+use kvsim::api::{RequestOptions, RingChangeReport};
+use kvsim::cluster::{Cluster, ClusterConfig};
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::cluster::{
-    Backing, Cluster, ClusterConfig, DiskCorruption, OpReport, OperationId, ReplayPoint, RequestOptions,
-};
-use kvsim::error::Error;
-use kvsim::storage::directory::LockedDir;
-use kvsim::storage::disk::MemoryDisk;
-use kvsim::storage::log::SyncPolicy;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::api::{DiskCorruption, Error, OpReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, OperationId, ReplayPoint};
+use kvsim::internals::storage::directory::LockedDir;
+use kvsim::internals::storage::disk::MemoryDisk;
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};

@@ -1,10 +1,10 @@
 //! Repair on demand, and by the leader itself.
 
-use kvsim::cluster::{ClusterConfig, DiskFault, HealScope, RequestOptions};
-use kvsim::error::Error;
-use kvsim::protocol::hints::HintOptions;
-use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Limits, Time};
+use kvsim::api::{DiskFault, Error, HealScope, RequestOptions};
+use kvsim::cluster::ClusterConfig;
+use kvsim::internals::protocol::hints::HintOptions;
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Level, Limits, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

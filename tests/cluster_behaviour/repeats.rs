@@ -1,9 +1,9 @@
 //! The same seed and the same commands give the same run, event by event (DET-1).
 
+use kvsim::api::Error;
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::error::Error;
-use kvsim::storage::directory::LockedDir;
-use kvsim::types::{Level, Time};
+use kvsim::internals::storage::directory::LockedDir;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{cluster_on, small};

@@ -1,7 +1,9 @@
 //! Faults that hit one moment: a chosen message, a rare branch, a clock that is set back before a sync.
 
-use kvsim::cluster::{ClusterConfig, KillStage, Probe, Trap, TrapEffect};
-use kvsim::types::{Level, Time};
+use kvsim::api::KillStage;
+use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::Probe;
+use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::cluster::{Cluster, OpReport, OperationId, RequestOptions};
-use kvsim::error::Error;
-use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
-use kvsim::types::Level;
-use kvsim::types::rng::Rng;
+use kvsim::api::{Error, OpReport, RequestOptions};
+use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::types::Level;
+use kvsim::internals::types::rng::Rng;
 
 /// Clients at work on one cluster.
 pub(crate) struct Workload {
@@ -71,7 +71,7 @@ impl Workload {
             }
             if !cluster.step() {
                 // Nothing is in flight, as on a ring without nodes: time goes on all the same.
-                cluster.advance(kvsim::types::Time::MILLISECOND);
+                cluster.advance(kvsim::internals::types::Time::MILLISECOND);
             }
         }
         false
@@ -86,7 +86,7 @@ impl Workload {
                 return;
             }
             if !cluster.step() {
-                cluster.advance(kvsim::types::Time::MILLISECOND);
+                cluster.advance(kvsim::internals::types::Time::MILLISECOND);
             }
         }
         panic!("{more} answers take too long: {:?}", self.answers);
@@ -98,7 +98,7 @@ impl Workload {
             assert!(cluster.step(), "clients wait for nothing");
             self.collect(cluster);
         }
-        cluster.advance(kvsim::types::Time(3_000_000));
+        cluster.advance(kvsim::internals::types::Time(3_000_000));
     }
 
     /// What the history of the quorum keys says, and the surprises.

@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, OpenReport, RequestOptions};
-use kvsim::storage::disk::{Disk, MemoryDisk};
-use kvsim::types::{Level, Time};
+use kvsim::api::{OpenReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::storage::disk::{Disk, MemoryDisk};
+use kvsim::internals::types::{Level, Time};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 
@@ -139,7 +140,7 @@ fn founded() -> MemoryDisk {
     disk
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::error::Error> {
+fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::api::Error> {
     let sync = SyncPolicy::Always;
     let config =
         ClusterConfig { nodes: 3, vnodes: 4, cache_entries: 1, sync, recover_prefix, ..ClusterConfig::default() };

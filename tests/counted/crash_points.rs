@@ -8,12 +8,12 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::storage::StorageError;
-use kvsim::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
-use kvsim::storage::record::{HEADER_BYTES, Record};
-use kvsim::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
-use kvsim::types::{Entry, Epoch, Key, NodeId, RangeFloor, Time, Token, TokenRange, Version};
+use kvsim::internals::storage::StorageError;
+use kvsim::internals::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
+use kvsim::internals::storage::record::{HEADER_BYTES, Record};
+use kvsim::internals::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Time, Token, TokenRange, Version};
 
 use crate::Row;
 use crate::crashes::{Points, Remains, everywhere};

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::storage::StorageError;
-use kvsim::storage::disk::MemoryDisk;
-use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions};
-use kvsim::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
-use kvsim::types::rng::Rng;
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::storage::StorageError;
+use kvsim::internals::storage::disk::MemoryDisk;
+use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions};
+use kvsim::internals::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 

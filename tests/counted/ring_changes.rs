@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, OpReport, OperationId, RequestOptions};
-use kvsim::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim::types::Time;
+use kvsim::api::{OpReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, OperationId};
+use kvsim::internals::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use kvsim::internals::types::Time;
 
 use crate::crashes::{Points, Remains, everywhere};
 use crate::{Row, is_hour};
@@ -89,7 +90,7 @@ fn founded(nodes: usize) -> MemoryDisk {
     disk
 }
 
-fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::cluster::OpenReport), kvsim::error::Error> {
+fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::api::OpenReport), kvsim::api::Error> {
     Cluster::open(config(), Backing::Disk(disk))
 }
 

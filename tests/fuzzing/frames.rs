@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use kvsim::protocol::agent;
-use kvsim::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
-use kvsim::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::topology::Topology;
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
-use kvsim::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
+use kvsim::internals::protocol::agent;
+use kvsim::internals::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
+use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim::internals::protocol::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
+use kvsim::internals::topology::Topology;
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;

@@ -2,9 +2,9 @@
 
 use std::str;
 
-use kvsim::command::{ParsedCommand, UsageError, escape, latency, parse, split, units};
-use kvsim::sim::latency::{Latency, MAX_LATENCY};
-use kvsim::types::rng::Rng;
+use kvsim::api::latency::{Latency, MAX_LATENCY};
+use kvsim::internals::command::{ParsedCommand, UsageError, escape, latency, parse, split, units};
+use kvsim::internals::types::rng::Rng;
 
 /// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
 /// its limits.

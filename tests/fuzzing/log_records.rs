@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::storage::StorageError;
-use kvsim::storage::disk::MemoryDisk;
-use kvsim::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use kvsim::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordBody, SegmentHeader};
-use kvsim::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::storage::StorageError;
+use kvsim::internals::storage::disk::MemoryDisk;
+use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
+use kvsim::internals::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordBody, SegmentHeader};
+use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::supply::{Supply, damaged};

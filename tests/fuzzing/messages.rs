@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kvsim::Level;
-use kvsim::protocol::election::{AcceptedTopology, HardState};
-use kvsim::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
+use kvsim::internals::protocol::election::{AcceptedTopology, HardState};
+use kvsim::internals::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
+use kvsim::internals::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Epoch, MAX_COPIES, NodeId, Time, Token, Version};
 use kvsim::ring::Member;
-use kvsim::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
-use kvsim::types::rng::Rng;
-use kvsim::types::{Epoch, MAX_COPIES, NodeId, Time, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;

@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use kvsim::SyncPolicy;
 use kvsim::cluster::ClusterConfig;
-use kvsim::shell::{self, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus};
-use kvsim::types::MAX_COPIES;
+use kvsim::internals::shell::{self, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus};
+use kvsim::internals::types::MAX_COPIES;
 use serde_json::Value;
 
 use super::supply::Supply;

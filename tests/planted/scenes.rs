@@ -4,8 +4,9 @@
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskFault, HealScope, RequestOptions};
-use kvsim::types::{Level, Time};
+use kvsim::api::{DiskFault, HealScope, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::types::{Level, Time};
 
 /// Three nodes, of which each holds everything, and somebody who sees every event.
 fn three(seed: u64, sync: SyncPolicy) -> Cluster {

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::sim::checkers::history::{self, Anomaly, HistoryAction, Observation};
-use kvsim::types::rng::{Rng, RngStreams};
+use kvsim::internals::checkers::history::{self, Anomaly, HistoryAction, Observation};
+use kvsim::internals::types::rng::{Rng, RngStreams};
 
 use super::load::Over;
 use super::world::{self, Client, Links, Node, SmallDisk, World};

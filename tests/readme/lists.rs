@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
-use kvsim::cli;
-use kvsim::cluster::EVENT_KINDS;
-use kvsim::command::grammar::{HelpGroup, SPECS};
-use kvsim::command::render::fold;
-use kvsim::protocol::election::ELECTION_BOUND;
-use kvsim::protocol::membership::MembershipOptions;
-use kvsim::types::Time;
+use kvsim::internals::EVENT_KINDS;
+use kvsim::internals::cli;
+use kvsim::internals::command::grammar::{HelpGroup, SPECS};
+use kvsim::internals::command::render::fold;
+use kvsim::internals::protocol::election::ELECTION_BOUND;
+use kvsim::internals::protocol::membership::MembershipOptions;
+use kvsim::internals::types::Time;
 
 /// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 6] =

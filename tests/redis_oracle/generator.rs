@@ -2,7 +2,7 @@
 //!
 //! What is left out is what is known to differ; `redis_oracle.rs` lists it.
 
-use kvsim::types::rng::Rng;
+use kvsim::internals::types::rng::Rng;
 
 use super::reply::Compare;
 

@@ -1,6 +1,6 @@
 //! What clients called and heard, and whether one order of the calls explains it.
 
-use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
 
 /// One call on one key, from `start` to `finish`.
 #[derive(Clone, Copy, Debug)]

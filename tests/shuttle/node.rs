@@ -3,17 +3,17 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::embedded::inline::InlineDriver;
-use kvsim::node::Replica;
-use kvsim::protocol::message::{Origin, Refusal, Request};
-use kvsim::protocol::operation::Outcome;
+use kvsim::internals::embedded::inline::InlineDriver;
+use kvsim::internals::node::Replica;
+use kvsim::internals::protocol::message::{Origin, Refusal, Request};
+use kvsim::internals::protocol::operation::Outcome;
+use kvsim::internals::storage::disk::{Disk, MemoryDisk};
+use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
+use kvsim::internals::storage::record::{Record, RecordBody};
+use kvsim::internals::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
+use kvsim::internals::topology::{Topology, TopologyRecord};
+use kvsim::internals::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
 use kvsim::ring::Member;
-use kvsim::storage::disk::{Disk, MemoryDisk};
-use kvsim::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::storage::record::{Record, RecordBody};
-use kvsim::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
-use kvsim::topology::{Topology, TopologyRecord};
-use kvsim::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 

@@ -25,7 +25,7 @@ fn an_upward_import_is_found_however_it_is_written() {
         "use crate::{node::Replica, types::Key};",
         "use crate::{types::{Key, Token}, node};",
         "pub use crate::{\n    types as words, node as n};",
-        "use kvsim::node;",
+        "use kvsim::internals::node;",
         "use super::node::Replica;",
         "fn f() { crate::node::start() }",
         "fn f(node: &crate::node::Replica) {}",
@@ -112,7 +112,7 @@ fn clocks_and_rng_are_found_below_the_drivers() {
 
 #[test]
 fn clocks_pass_in_drivers_and_tests_and_talk() {
-    assert_passes(clocks, "src/clock/inline.rs", "Instant::now()");
+    assert_passes(clocks, "src/types/clock/inline.rs", "Instant::now()");
     assert_passes(clocks, "src/shell.rs", "Instant::now()");
     assert_passes(clocks, "src/node.rs", "// Instant::now()\nconst A: &str = \"Instant::now()\"; operand::new();");
     assert_passes(clocks, "src/node.rs", "#[cfg(test)]\nmod tests { fn f() { Instant::now(); } }");
@@ -130,7 +130,7 @@ fn what_shuttle_passes_by_is_found() {
     }
     assert_passes(unscheduled, "src/storage/cache.rs", "use crate::sync::{Arc, Mutex};\n// std::sync::Mutex");
     assert_passes(unscheduled, "src/node.rs", "#[cfg(test)]\nmod tests { use std::sync::Mutex; }");
-    assert_passes(unscheduled, "src/topology.rs", "use std::sync::Arc;");
+    assert_passes(unscheduled, "src/ring/topology.rs", "use std::sync::Arc;");
 }
 
 #[test]

@@ -1,13 +1,15 @@
 //! ELECT, MEM and MOVE on the present state: compares the promises on disks with those in memory, views with the truth,
-//! and topologies with each other. It also reports how much the [observer](crate::cluster::observer) has checked.
+//! and topologies with each other. It also reports how much the [observer](crate::cluster::check::observer) has checked.
 
 use std::collections::BTreeMap;
 
-use crate::cluster::checkers::written_promises;
-use crate::cluster::observer::{believed, is_removed, voter_state};
-use crate::cluster::{CheckReport, Cluster, Simulation};
-use crate::sim::checkers::membership::{GroundTruth, MembershipChecker};
-use crate::sim::checkers::{Finding, election, moves::wrong_step};
+use crate::api::CheckReport;
+use crate::cluster::check::checkers::written_promises;
+use crate::cluster::check::observer::{believed, is_removed, voter_state};
+use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
+use crate::cluster::check::rules::moves::wrong_step;
+use crate::cluster::check::rules::{Finding, election};
+use crate::cluster::{Cluster, Simulation};
 use crate::storage::store::Store;
 
 impl Cluster {

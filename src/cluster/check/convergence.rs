@@ -1,9 +1,9 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
+use crate::cluster::check::rules::shown;
 use crate::cluster::{Cluster, Simulation};
-use crate::sim::checkers::shown;
+use crate::ring::topology::TopologyRecord;
 use crate::storage::store::Store;
-use crate::topology::TopologyRecord;
 use crate::types::{Entry, Key, NodeId, TokenRange, Version};
 
 impl Cluster {

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::ack_history::{AckHistory, AckedWrite};
-use crate::cluster::{CheckReport, Cluster, Simulation};
+use crate::api::CheckReport;
+use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
+use crate::cluster::check::rules::{is_majority, needed, shortfall, shown};
+use crate::cluster::{Cluster, Simulation};
 use crate::node::Replica;
 use crate::ring::Ring;
-use crate::sim::checkers::{is_majority, needed, shortfall, shown};
-use crate::topology::Stage;
+use crate::ring::topology::Stage;
 use crate::types::{Key, Level, NodeId, Version};
 
 /// The copies of every key on the readable nodes.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::{CheckReport, Cluster, Simulation};
+use crate::api::CheckReport;
+use crate::cluster::{Cluster, Simulation};
 use crate::ring::{Member, Ring, naive::NaiveRing};
 use crate::types::{Token, TokenRange};
 

@@ -5,18 +5,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::*;
-use crate::cluster::ack_history::AckedWrite;
-use crate::cluster::metrics::{OpStatus, OperationKind};
-use crate::cluster::{Backing, ClusterConfig, HealScope, RequestOptions};
+use crate::api::{HealScope, RequestOptions};
+use crate::cluster::check::ack_history::AckedWrite;
+use crate::cluster::network::Traffic;
+use crate::cluster::record::metrics::{OpStatus, OperationKind};
+use crate::cluster::{Backing, ClusterConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::message::Request;
 use crate::protocol::operation::NodeList;
 use crate::ring::Ring;
-use crate::sim::network::Traffic;
+use crate::ring::topology::{Stage, Topology};
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
-use crate::topology::{Stage, Topology};
 use crate::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
 
 fn cluster() -> Cluster {

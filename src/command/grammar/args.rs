@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::vec::IntoIter;
 
 use super::{ArgKind, Flag, Spec, level};
-use crate::cluster::RequestOptions;
+use crate::api::RequestOptions;
 use crate::command::split::Word;
 use crate::command::{Command, Query, UsageError, escape, suggest, topics, units};
 

@@ -2,7 +2,7 @@
 
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
 use super::{ArgKind, Args, Argument, Flag, Spec, level};
-use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage};
+use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage};
 use crate::command::help::HelpSubject;
 use crate::command::parse::{Command, FaultCommand};
 use crate::command::units::{self, whole_number};

@@ -1,7 +1,7 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
 use super::{TextWriter, metrics, ring, timespan};
-use crate::cluster::{Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::escape;
 use crate::types::Time;
 

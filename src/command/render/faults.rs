@@ -1,7 +1,7 @@
 //! The responses of fault commands: the new state.
 
 use super::{TextWriter, counted, metrics, timespan};
-use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
+use crate::api::{DiskFault, Fault, FaultReport, HealReport};
 use crate::types::Time;
 
 /// Shows a fault that was injected, changed or ended.

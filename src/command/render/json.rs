@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{TimeBase, findings};
-use crate::cluster::{
+use crate::api::{
     CheckReport, DiskFault, Explanation, Fault, FaultReport, LeaderReport, LostWrite, MemberViewReport, MessageEnd,
     MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy,
     RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteReport, WriteSummary,
@@ -185,7 +185,7 @@ fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Va
     Value::from_iter([("results", results)])
 }
 
-fn cluster_error(error: &crate::error::Error) -> Value {
+fn cluster_error(error: &crate::api::Error) -> Value {
     json!({ "code": error.code(), "message": message(error) })
 }
 

@@ -3,8 +3,8 @@
 use std::borrow::Borrow;
 
 use super::TextWriter;
-use crate::cluster::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
-use crate::error::first_names;
+use crate::api::error::first_names;
+use crate::api::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
 
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     let term = report.term;

@@ -2,7 +2,7 @@
 
 use super::numbers::{precise_clock, share};
 use super::{TextWriter, bytes, clock, counted, grouped, timespan};
-use crate::cluster::{
+use crate::api::{
     ClientsReport, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ReadReport, Stall,
     WriteSummary,
 };

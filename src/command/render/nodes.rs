@@ -2,7 +2,7 @@
 
 use super::numbers::share;
 use super::{TextWriter, TimeBase, bytes, counted, grouped};
-use crate::cluster::{ChangeUnderWay, Fault, NodeReport, NodeStatus, OperationCounts, StatsReport, StatusReport};
+use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeStatus, OperationCounts, StatsReport, StatusReport};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[NodeReport], change: Option<&ChangeUnderWay>) {
     let rows = nodes.iter().map(|node| [node.id.clone(), state(node), grouped(node.tokens.into())]);

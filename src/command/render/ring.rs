@@ -4,7 +4,7 @@
 
 use super::numbers::shares;
 use super::{TextWriter, counted, significant, widest};
-use crate::cluster::{OwnerReport, Placement, RingReport};
+use crate::api::{OwnerReport, Placement, RingReport};
 use crate::command::escape;
 use crate::types::Key;
 

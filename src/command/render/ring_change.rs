@@ -2,7 +2,7 @@
 
 use super::numbers::share;
 use super::{TextWriter, TimeBase, bytes, counted, grouped, percent};
-use crate::cluster::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::api::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::command::escape;
 use crate::protocol::ring_change::RepairStats;
 use crate::types::Time;

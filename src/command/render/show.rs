@@ -2,7 +2,7 @@
 
 use super::numbers::shares;
 use super::{TextWriter, counted, flow, grouped, nodes, widest};
-use crate::cluster::{CopyState, NodeReport, ReplicaCopy, StatsReport};
+use crate::api::{CopyState, NodeReport, ReplicaCopy, StatsReport};
 use crate::command::escape;
 
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.

@@ -12,8 +12,8 @@ use crate::embedded::inner::StoreInner;
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;
-use crate::sync::Arc;
 use crate::types::Level;
+use crate::types::sync::Arc;
 
 #[test]
 fn no_text_names_a_command_or_a_flag() {

@@ -9,9 +9,9 @@ use super::commit_round::CommitRound;
 use crate::node::Staged;
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::ring_change::{ChangeOutcome, ChangeStep, RingChange};
-use crate::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::NodeId;
+use crate::types::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 
 /// A change is stuck after so many waits in a row without a reply: more than ten times its timeout for one node. Replicas
 /// in one process answer at once, so it waits for failed logs.

@@ -5,7 +5,7 @@ use std::{iter, mem};
 use super::{InlineDriver, NodeTable};
 use crate::node::{Durability, Staged};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::sync::{Arc, Guard};
+use crate::types::sync::{Arc, Guard};
 use crate::types::{NodeId, Time};
 
 /// The requests staged since the last commit. A tag `T` identifies each reply. Allocates only if a reply is held back.

@@ -1,8 +1,8 @@
 //! The table of nodes: the replicas that can be asked. Every change makes a new table.
 
 use crate::node::Replica;
-use crate::sync::Arc;
 use crate::types::NodeId;
+use crate::types::sync::Arc;
 
 /// The replicas, indexed by node number. Numbers are never reused, so the slots of nodes that left stay empty.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@ use super::commit_round::CommitRound;
 use super::{InlineDriver, prefetch};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
-use crate::sync::atomic::Ordering;
-use crate::topology::{Need, NoPlan, Topology};
+use crate::ring::topology::{Need, NoPlan, Topology};
+use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Key, Level, NodeId, Time, Version};
 
 /// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.

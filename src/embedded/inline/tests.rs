@@ -7,10 +7,10 @@ use crate::protocol::message::{Origin, Request};
 use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange};
 use crate::ring::Member;
+use crate::ring::topology::{Stage, TopologyRecord};
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::topology::{Stage, TopologyRecord};
 use crate::types::{Entry, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.

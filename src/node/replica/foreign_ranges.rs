@@ -5,7 +5,7 @@
 //! drops nothing, and reports foreign data to the leader.
 
 use crate::ring::Member;
-use crate::topology::{Stage, Topology};
+use crate::ring::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
 /// Returns the ranges, ascending, that a node without foreign data drops when it goes from `known` to `next`.

@@ -1,8 +1,8 @@
 use super::*;
 use crate::ring::Member;
+use crate::ring::topology::Stage;
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::LogOptions;
-use crate::topology::Stage;
 use crate::types::{RangeFloor, TokenRange, Version};
 
 fn replica() -> Replica {

@@ -5,7 +5,7 @@
 use super::{Durability, Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::storage::store::{PutResult, StoreRefusal};
-use crate::sync::atomic::Ordering;
+use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {

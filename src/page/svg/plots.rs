@@ -1,9 +1,9 @@
 //! The plots of [`Findings`] as SVG. The page shows these same pictures.
 
 use super::{COLORS, INK, Point, Svg};
+use crate::api::recording::PlotImage;
 use crate::command::findings::{Findings, Plot};
 use crate::command::render::{PlotLayout, bar_scale, clipped, fold, widest};
-use crate::sim::recording::PlotImage;
 use crate::types::escape;
 
 /// Draws the headline with all plots below it.

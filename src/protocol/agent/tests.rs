@@ -11,7 +11,7 @@ use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Reply, Request};
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
-use crate::topology::Stage;
+use crate::ring::topology::Stage;
 use crate::types::rng::Rng;
 use crate::types::{Epoch, RangeDigest};
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ElectionMessage, ElectionOutbox};
 use crate::protocol::quorum::Tally;
-use crate::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
+use crate::ring::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
 use crate::types::{Epoch, Level, NodeId};
 
 /// The record that a log has in place of a hard state that it has lost.

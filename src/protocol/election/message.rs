@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{HardState, TopologyOrder};
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Epoch, NodeId};
 
 /// A message between voters. Any message may be lost, repeated, late or reordered.

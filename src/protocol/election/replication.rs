@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::ElectionMessage::{Heartbeat, Progress, Propose};
 use super::{AcceptedTopology, Election, ElectionEvent, ElectionOutbox, Leadership, Role, TopologyOrder};
 use crate::protocol::quorum::Verdict;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Epoch, NodeId, Time};
 
 /// The leader's side.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::topology::TopologyRecord;
+use crate::ring::topology::TopologyRecord;
 use crate::types::Epoch;
 use world::{CALM, FAIR, Weather, World};
 

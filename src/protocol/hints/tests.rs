@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::protocol::testing::entry;
-use crate::topology::TopologyRecord;
+use crate::ring::topology::TopologyRecord;
 
 const TARGETS: u32 = 3;
 const KEYS: u8 = 4;

@@ -24,7 +24,7 @@ use super::write::{QuorumWrite, is_done};
 use super::{MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
-use crate::topology::{ReadPlan, WritePlan};
+use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// The state of [`Operation::Get`].

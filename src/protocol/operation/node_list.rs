@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::topology::Need;
+use crate::ring::topology::Need;
 use crate::types::{MAX_COPIES, NodeId};
 
 /// The most nodes in one plan: an old and a new replica set without a common node.

@@ -7,7 +7,7 @@ use super::node_list::{MAX_PLAN_NODES, NodeList};
 use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::Request;
 use crate::protocol::quorum::Tally;
-use crate::topology::{Topology, WritePlan};
+use crate::ring::topology::{Topology, WritePlan};
 use crate::types::{Epoch, NodeId};
 
 /// The state of a request at one replica.

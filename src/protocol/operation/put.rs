@@ -11,7 +11,7 @@ use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
-use crate::topology::WritePlan;
+use crate::ring::topology::WritePlan;
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// The state of [`Operation::Put`].

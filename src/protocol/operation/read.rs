@@ -8,7 +8,7 @@ use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList, Step};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::quorum::Verdict;
-use crate::topology::{ReadPlan, WritePlan};
+use crate::ring::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Version};
 
 /// The answers of the replicas to one read.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::*;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::testing::{entry, ids, version};
-use crate::topology::{ReadPlan, TopologyRecord, WritePlan};
+use crate::ring::topology::{ReadPlan, TopologyRecord, WritePlan};
 use crate::types::Epoch;
 
 fn key() -> Key {

@@ -9,7 +9,7 @@ use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::Verdict;
-use crate::topology::WritePlan;
+use crate::ring::topology::WritePlan;
 use crate::types::{Entry, Key, NodeId, Version};
 
 /// One entry on its way to a write quorum.

@@ -29,7 +29,7 @@ use super::run::{ChangePhase, ChangeRun, fence_request};
 use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
-use crate::topology::{Stage, Topology, TopologyRecord};
+use crate::ring::topology::{Stage, Topology, TopologyRecord};
 use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange};
 
 /// The machine that publishes topologies.

@@ -21,7 +21,7 @@ use super::run::{ChangePhase, ChangeRun};
 use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{Level, NodeId, Replicas, Time, TokenRange};
 
 /// The machine that serves one node.

@@ -25,7 +25,7 @@ use super::run::{ChangePhase, ChangeRun};
 use super::stream::{StreamKind, StreamPlan};
 use super::{ChangeMachine, RingChange};
 use crate::protocol::message::Request;
-use crate::topology::Topology;
+use crate::ring::topology::Topology;
 use crate::types::{NodeId, RangeDigest, Time, Token, TokenRange, Version};
 
 /// The machine that makes owners equal.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::stream::{Stream, StreamPlan};
 use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
 use crate::protocol::message::{Reply, Request};
-use crate::topology::{Topology, TopologyRecord};
+use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange};
 
 /// An unanswered request is sent again after this time.

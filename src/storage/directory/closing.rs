@@ -106,7 +106,7 @@ mod tests {
     use super::*;
     use crate::storage::directory::{ClockKind, Manifest};
     use crate::storage::disk::MemoryDisk;
-    use crate::sync::Arc;
+    use crate::types::sync::Arc;
 
     fn log(epoch: u64, topology: &str, sequence: u64) -> LogState {
         LogState::new(Epoch(epoch), topology.as_bytes(), sequence)

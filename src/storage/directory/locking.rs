@@ -13,7 +13,7 @@ use std::path::Path;
 use super::{LOCK, read_text, shown};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, RealDisk, if_found};
-use crate::sync::process::OwnerProcess;
+use crate::types::sync::process::OwnerProcess;
 
 /// The lock of a data directory. It is held as long as this lives.
 #[derive(Debug)]

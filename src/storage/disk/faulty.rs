@@ -12,7 +12,7 @@ use std::io::{self, ErrorKind};
 
 use super::{Disk, DiskFile, MemoryDisk, is_inside};
 use crate::storage::lock;
-use crate::sync::{Arc, Mutex};
+use crate::types::sync::{Arc, Mutex};
 
 /// A way in which syncs fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

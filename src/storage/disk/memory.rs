@@ -11,7 +11,7 @@ use std::io::{self, ErrorKind};
 
 use super::{Disk, DiskFile, is_inside};
 use crate::storage::lock;
-use crate::sync::{Arc, Mutex};
+use crate::types::sync::{Arc, Mutex};
 
 /// Files in memory. A clone shares the files; an image from an `after_*` method shares nothing.
 #[derive(Clone, Debug, Default)]

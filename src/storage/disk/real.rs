@@ -12,7 +12,7 @@ use std::io;
 
 use super::DiskFile;
 use crate::storage::lock;
-use crate::sync::{Arc, Mutex};
+use crate::types::sync::{Arc, Mutex};
 
 #[cfg(unix)]
 mod handle;

@@ -12,7 +12,7 @@ use super::{GENERATION_BITS, Location, Log, files};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::storage::record::{self, SegmentHeader};
 use crate::storage::{StorageError, lock};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 /// A merged segment that is being written.
 ///

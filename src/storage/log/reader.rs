@@ -5,7 +5,7 @@ use super::segments::Segment;
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordError, RecordHeader};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 /// A buffered reader of one segment.
 #[derive(Debug)]

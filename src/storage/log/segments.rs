@@ -6,7 +6,7 @@ use super::{Location, LogIdentity, LogPosition, files};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 /// One file of the log.
 #[derive(Clone, Debug)]

@@ -7,8 +7,8 @@ use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPoli
 use crate::storage::disk::DiskFile;
 use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, RecordBody, SegmentHeader};
 use crate::storage::{StorageError, lock, try_lock};
-use crate::sync::Arc;
-use crate::sync::atomic::Ordering;
+use crate::types::sync::Arc;
+use crate::types::sync::atomic::Ordering;
 use crate::types::{Epoch, Time};
 
 /// Records that have a sequence number and a location, but are not written yet.

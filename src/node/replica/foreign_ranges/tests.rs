@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::topology::Stage::{Copying, Fencing, ReadBoth, Retiring};
+use crate::ring::topology::Stage::{Copying, Fencing, ReadBoth, Retiring};
 use crate::types::Epoch;
 
 /// Of these members; a change under way is to those.

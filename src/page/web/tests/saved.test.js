@@ -197,7 +197,7 @@ pageTest("a saved lesson stops at its question, and says that exercises need kvs
 });
 
 pageTest("a page has a chapter for each cluster", async (page) => {
-  await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../demo/lessons.kvsim", import.meta.url))));
+  await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../shell/demo/lessons.kvsim", import.meta.url))));
   const first = await page.title();
   await button(page, "Next chapter").click();
   assert.notEqual(await page.title(), first);

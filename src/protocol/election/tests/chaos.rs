@@ -41,7 +41,7 @@ fn other_voters(world: &mut World, leader: u32) -> Vec<NodeId> {
     if world.rng.below(4) == 0 {
         let nodes: Vec<_> = world.nodes.keys().copied().collect();
         let mut any: Vec<_> = nodes.into_iter().filter(|_| world.rng.below(2) == 0).collect();
-        any.truncate(crate::topology::MAX_VOTERS);
+        any.truncate(crate::ring::topology::MAX_VOTERS);
         if any.len() % 2 == 1 && any.contains(&NodeId(leader)) {
             return any;
         }
@@ -51,7 +51,7 @@ fn other_voters(world: &mut World, leader: u32) -> Vec<NodeId> {
     if drop && voters.len() > 1 {
         voters.remove(world.rng.below(voters.len() as u64) as usize);
     }
-    if add && voters.len() < crate::topology::MAX_VOTERS && !outside.is_empty() {
+    if add && voters.len() < crate::ring::topology::MAX_VOTERS && !outside.is_empty() {
         voters.push(outside[world.rng.below(outside.len() as u64) as usize]);
     }
     voters.sort_unstable();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::*;
 use crate::ring::Member;
-use crate::topology::{TopologyRecord, founding_voters};
+use crate::ring::topology::{TopologyRecord, founding_voters};
 use crate::types::Epoch;
 use crate::types::rng::Rng;
 

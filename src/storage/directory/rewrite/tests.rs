@@ -1,6 +1,6 @@
 use super::*;
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 const BEFORE: [&str; 4] = ["FORMAT", "_BOOTS", "a/00000000000000000001.wal", "b/00000000000000000001.wal"];
 const AFTER: [&str; 3] = ["FORMAT", "a/00000000000000000001.wal", "c/00000000000000000007.wal"];

@@ -11,7 +11,7 @@ use rustix::path::Arg;
 
 use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 /// The files below one directory of the operating system. It is held open: the process may change
 /// its working directory, and the directory may be renamed.

@@ -7,7 +7,7 @@ use std::path::{self, Path, PathBuf};
 
 use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
-use crate::sync::Arc;
+use crate::types::sync::Arc;
 
 /// The files below one directory of the operating system. Its path is made absolute once: the
 /// process may change its working directory.

@@ -1,4 +1,4 @@
-// The number of messages in each millisecond. src/cluster/recorder/traffic.rs writes the code and describes it.
+// The number of messages in each millisecond. src/cluster/record/recorder/traffic.rs writes the code and describes it.
 import { countWhile } from "./numbers";
 import type { Entry } from "./run";
 

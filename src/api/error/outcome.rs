@@ -1,0 +1,129 @@
+//! Turns the outcome of a failed operation, or a rejected ring change, into an [`Error`]. Simulated clusters, processes
+//! and the library all use it.
+
+use std::borrow::Cow;
+
+use super::{DISK_FULL, Error};
+#[cfg(feature = "cli")]
+use crate::node::Rejection;
+use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
+use crate::ring::topology::NoPlan;
+use crate::types::NodeId;
+
+/// The caller's knowledge of the nodes, for error messages.
+pub(crate) trait NodeFacts {
+    /// Returns the name of a node.
+    fn name(&self, node: NodeId) -> String;
+
+    /// Returns true if the coordinator believes that the node is alive.
+    fn is_alive(&self, node: NodeId) -> bool;
+
+    /// Returns the reason why a replica did not count.
+    /// `known` is all that the coordinator knows; the caller may know more.
+    fn why(&self, _node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
+        known
+    }
+}
+
+/// The kind of operation that failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadOrWrite {
+    Read,
+    Write,
+}
+
+/// Returns the error of a failed operation.
+///
+/// # Panics
+/// Panics if the operation has succeeded.
+pub(crate) fn error(
+    outcome: &Result<Outcome, Unavailable>,
+    attempt: ReadOrWrite,
+    coordinator: NodeId,
+    facts: &impl NodeFacts,
+) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
+    let (need, replicas) = match outcome {
+        Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
+        Ok(Outcome::Failed(votes)) => {
+            let missing = missing(votes, attempt, "not waited for", facts);
+            return Error::NoQuorum { is_write, needed: votes.needed.into(), reachable: votes.acks.len(), missing };
+        }
+        Ok(Outcome::Indeterminate(votes)) => {
+            let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
+            let (needed, missing) = (votes.needed.into(), missing(votes, attempt, "no answer", facts));
+            // A read is refused by a full disk only if it finds a write that the disk did not take.
+            let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
+            let (refusing, others): (Vec<(NodeId, FailureReason)>, Vec<_>) =
+                votes.missing.iter().copied().partition(|(_, reason)| is_disk(*reason));
+            if !refusing.is_empty() && votes.acks.len() + others.len() < needed {
+                let is_full = refusing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly);
+                let failed = refusing.iter().map(|(node, _)| facts.name(*node)).collect();
+                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
+            }
+            return match attempt {
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
+            };
+        }
+        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => (*need, replicas.as_slice()),
+        Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
+    };
+    // Too few replicas are alive, so nothing was sent.
+    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
+    let belief = format!("{} believes it is down", facts.name(coordinator));
+    let why = |node| (facts.name(node), facts.why(node, belief.clone().into()));
+    let missing = dead.into_iter().map(why).collect();
+    Error::NoQuorum { is_write, needed: need.into(), reachable: alive.len(), missing }
+}
+
+/// Returns the error for a ring change that the leader refused to begin.
+#[cfg(feature = "cli")]
+pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
+    match rejection {
+        Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
+        Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
+        Rejection::RingFull => {
+            let most = crate::types::MAX_NODES;
+            Error::Setting { setting: "the number of nodes", given: most + 1, least: 0, most }
+        }
+        Rejection::NoVoterStays(staying) => {
+            let staying: Vec<String> = staying.into_iter().map(name).collect();
+            let why = format!("none of the remaining nodes ({}) can vote", staying.join(", "));
+            Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
+        }
+        Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
+        Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
+        Rejection::Down(node) => Error::LeavingNodeDown { label: name(node) },
+        Rejection::SurvivorDown { node, leavers } => {
+            let mut leavers: Vec<String> = leavers.into_iter().map(name).collect();
+            leavers.sort();
+            Error::ReceiverDown { label: name(node), leavers }
+        }
+        Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
+        Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
+    }
+}
+
+/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
+fn missing(
+    votes: &MissingReplicas,
+    attempt: ReadOrWrite,
+    default: &'static str,
+    facts: &impl NodeFacts,
+) -> Vec<(String, Cow<'static, str>)> {
+    let known = |reason| match reason {
+        FailureReason::NoAnswer => default,
+        FailureReason::ReadOnly => DISK_FULL,
+        FailureReason::Stopped if attempt == ReadOrWrite::Read => "cannot read its log",
+        FailureReason::Stopped => FLUSH_FAILED,
+        FailureReason::Recovering => "recovering",
+        FailureReason::Refused => "refused",
+    };
+    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason).into()));
+    votes.missing.iter().map(why).collect()
+}
+
+/// The reason why a node whose log has failed accepts no more writes.
+pub(crate) const FLUSH_FAILED: &str = "stopped, a write to its disk failed";

@@ -1,0 +1,316 @@
+//! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the actual transfers.
+//!
+//! The minimum is counted key by key, over the keys that have a value at the start. It uses the naive owner function,
+//! which shares no code with the ring, so it also checks the ring. The comparison with `hash mod N` uses the keys from
+//! before or after the change, whichever have more copies, because clients may write in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::summary::{balance, copies_by_node, primary_shares};
+use crate::api::{
+    Error, NewPrimaries, PairReport, PlannedMember, PlannedTraffic, RepairReport, RingChangeReport, RingPlan,
+    StoredKeys,
+};
+use crate::protocol::message::Request;
+use crate::protocol::ring_change::{Change, TransferStats};
+use crate::ring::naive::NaiveRing;
+use crate::ring::topology::Topology;
+use crate::ring::{Member, Ring};
+use crate::types::{Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Value};
+
+/// With fewer keys, chance decides how many get a new primary, and not the placement.
+const MIN_KEYS: usize = 100;
+/// The most lost or moved keys that a report names.
+const NAMED_KEYS: usize = 10;
+
+/// Compares the transfers of a ring change with the ones that are necessary.
+#[derive(Debug)]
+pub struct MoveTracker {
+    before: MemberSet,
+    after: MemberSet,
+    /// The nodes that join or leave.
+    pub members: Vec<Member>,
+    /// The figures that are known at the start. The others are empty.
+    expected: RingChangeReport,
+    /// Copies sent to a node that should not have them, or should not get them from this change.
+    between_others: BTreeSet<(Key, NodeId)>,
+    /// Copies sent to a node that already was a replica, and so had missed the write.
+    caught_up: BTreeSet<(Key, NodeId)>,
+    /// Copies that had expired when they were sent. They are no longer among the copies of the cluster.
+    expired: BTreeSet<(Key, NodeId)>,
+}
+
+impl MoveTracker {
+    /// Starts tracking a change of the ring of `topology`. Returns `None` if no node joins or leaves.
+    pub fn open(topology: &Topology, change: &Change, stored: &StoredKeys) -> Option<MoveTracker> {
+        let before = &topology.record().members;
+        let mut after = before.clone();
+        match change {
+            Change::Add(member) => after.push(member.clone()),
+            Change::Remove(node) => after.retain(|member| member.id != *node),
+            Change::ForceRemove(nodes) => after.retain(|member| !nodes.contains(&member.id)),
+            _ => return None,
+        }
+        Some(MoveTracker::new(before, &after, topology.record().copies, stored))
+    }
+
+    /// Counts the keys that must move when the members `before` become the members `after`.
+    fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
+        let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
+        let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
+        let (old, new, keys) = (MemberSet::new(before, copies), MemberSet::new(after, copies), &stored.keys);
+        let mut moved_keys = 0;
+        let mut minimum = 0;
+        for key in keys {
+            let (was, is) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
+            moved_keys += u64::from(!was.same_set(&is));
+            minimum += is.without(&was).len() as u64;
+        }
+        let gains_replica =
+            |key: &&Key| !new.ring.owners(key.token()).without(&old.ring.owners(key.token())).is_empty();
+        let mut named_keys: Vec<Vec<u8>> =
+            keys.iter().filter(gains_replica).take(NAMED_KEYS + 1).map(|key| key.bytes().to_vec()).collect();
+        named_keys.sort_unstable();
+        let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
+        // With no more nodes than copies, every node holds every key, whatever its weight.
+        let all_hold_all = larger.len() <= usize::from(copies);
+        let fair_share = match all_hold_all {
+            true => members.len() as f64 / larger.len() as f64,
+            false => f64::from(tokens(&members)) / f64::from(tokens(larger)),
+        };
+        let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
+        let expected = RingChangeReport {
+            nodes: members.iter().map(|member| member.label.to_string()).collect(),
+            tokens: tokens(&members),
+            moved_keys,
+            named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
+            minimum,
+            copies: stored.copies.values().sum::<u64>().max((keys.len() * after.len().min(copies.into())) as u64),
+            fair_share,
+            modulo_moved: old.modulo_moves(&new, keys),
+            new_primaries: placement_matters.then(|| old.new_primaries(&new, keys)),
+            ..RingChangeReport::default()
+        };
+        let (between_others, caught_up, expired) = Default::default();
+        MoveTracker { before: old, after: new, members, expected, between_others, caught_up, expired }
+    }
+
+    /// Observes a request that the change sends to the node `to`.
+    pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
+        let Request::Absorb { entries, .. } = request else { return };
+        for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
+            if entry.visible(now).is_none() {
+                self.expired.insert((key.clone(), to));
+                continue;
+            }
+            let (old, new) = (self.before.ring.owners(key.token()), self.after.ring.owners(key.token()));
+            let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
+            if new.contains(to) && old.contains(to) {
+                self.caught_up.insert((key.clone(), to));
+            } else if !new.contains(to) || !self.members.iter().any(causes_it) {
+                self.between_others.insert((key.clone(), to));
+            }
+        }
+    }
+
+    /// Reports the completed change. `topology` and `stored` describe the cluster after it.
+    pub fn report(
+        &self,
+        topology: &Topology,
+        pairs: Vec<PairReport>,
+        lost: &[Key],
+        stored: &StoredKeys,
+        took: Time,
+    ) -> RingChangeReport {
+        let mut report = self.with_transfers(pairs, topology.epoch());
+        (report.took, report.lost_keys) = (took, lost.len() as u64);
+        report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
+        let expired = report.copied.min(self.expired.len() as u64);
+        report.copied -= expired;
+        let copies: u64 = stored.copies.values().sum();
+        if copies > report.copies {
+            // Clients have added keys. The figures stand side by side, so all of them must count the same keys.
+            report.copies = copies;
+            report.modulo_moved = self.before.modulo_moves(&self.after, &stored.keys);
+            report.new_primaries = report.new_primaries.map(|_| self.before.new_primaries(&self.after, &stored.keys));
+        }
+        let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
+        if !lost.is_empty() {
+            let named: Vec<String> = report.lost.iter().map(|key| key.escape_ascii().to_string()).collect();
+            let rest =
+                if lost.len() > NAMED_KEYS { format!(" and {} more", lost.len() - NAMED_KEYS) } else { "".into() };
+            let (nodes, keys) = (report.nodes.join(", "), counted(lost.len(), "key", "keys"));
+            report.notes.push(format!("lost with {nodes}: the newest version of {keys} ({}{rest})", named.join(", ")));
+        }
+        let (wanted, members) = (usize::from(topology.record().copies), &topology.record().members);
+        if (1..wanted).contains(&members.len()) && members.iter().all(|member| !self.members.contains(member)) {
+            report
+                .notes
+                .push(format!("each key has only {}, not {wanted}", counted(members.len(), "replica", "replicas")));
+        }
+        if expired > 0 {
+            let values = counted(expired as usize, "expired value was", "expired values were");
+            report.notes.push(format!("{values} sent too, but not counted as moved"));
+        }
+        if !self.caught_up.is_empty() {
+            let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
+            report.notes.push(format!("{copies} that had missed a write"));
+        }
+        if report.copied < report.minimum && lost.is_empty() {
+            let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
+            report.notes.push(format!("{copies} had arrived already, or had been deleted"));
+        }
+        report
+    }
+
+    fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
+        let (copied, between_others) = (pairs.iter().map(|pair| pair.keys).sum(), self.between_others.len() as u64);
+        RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
+    }
+}
+
+/// The members before or after a change, with two ways to place keys on them.
+#[derive(Debug)]
+struct MemberSet {
+    ring: NaiveRing,
+    /// Sorted by label.
+    members: Vec<Member>,
+    copies: usize,
+}
+
+impl MemberSet {
+    fn new(members: &[Member], copies: u8) -> MemberSet {
+        let (ring, mut members) = (NaiveRing::new(members, copies), members.to_vec());
+        members.sort_by(|one, other| one.label.cmp(&other.label));
+        MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
+    }
+
+    /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
+    fn by_modulo(&self, key: &Key) -> Replicas {
+        let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
+        self.members.iter().cycle().skip(first as usize).take(self.copies).map(|member| member.id).collect()
+    }
+
+    /// Counts the `keys` that get another primary, on the ring and with `hash mod N` placement.
+    fn new_primaries(&self, after: &MemberSet, keys: &[Key]) -> NewPrimaries {
+        let differ = |old: Replicas, new: Replicas| old.as_slice().first() != new.as_slice().first();
+        let on_ring = keys.iter().filter(|key| differ(self.ring.owners(key.token()), after.ring.owners(key.token())));
+        let by_modulo = keys.iter().filter(|key| differ(self.by_modulo(key), after.by_modulo(key)));
+        NewPrimaries { keys: keys.len() as u64, on_ring: on_ring.count() as u64, by_modulo: by_modulo.count() as u64 }
+    }
+
+    /// Returns the number of copies of `keys` that `hash mod N` placement would move.
+    fn modulo_moves(&self, after: &MemberSet, keys: &[Key]) -> u64 {
+        keys.iter().map(|key| after.by_modulo(key).without(&self.by_modulo(key)).len() as u64).sum()
+    }
+}
+
+/// Reads a node's value of a key.
+type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
+
+impl RingPlan {
+    /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys. O(keys).
+    pub fn of(
+        topology: &Topology,
+        change: &Change,
+        stored: &StoredKeys,
+        is_up: &dyn Fn(NodeId) -> bool,
+        value_of: ValueOf<'_>,
+    ) -> Result<RingPlan, Error> {
+        let Some(tracker) = MoveTracker::open(topology, change, stored) else { unreachable!("nodes join or leave") };
+        let (before, joins) = (&topology.record().members, matches!(change, Change::Add(_)));
+        let all: Vec<&Member> = before.iter().chain(tracker.members.iter().filter(|_| joins)).collect();
+        let after: Vec<Member> =
+            all.iter().copied().filter(|it| joins || !tracker.members.contains(it)).cloned().collect();
+        let ring = Ring::new(&after, topology.record().copies);
+        let mut moved = TransferStats::default();
+        for key in &stored.keys {
+            for (donor, receiver) in transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up) {
+                let pair = moved.pairs.entry((donor, receiver)).or_default();
+                pair.keys += 1;
+                pair.bytes += value_of(donor, key)?.map_or(0, |value| (key.bytes().len() + value.len()) as u64);
+            }
+        }
+        let label = |id| all.iter().find(|member| member.id == id).map_or_else(String::new, |it| it.label.to_string());
+        let shares = [topology.ring(), &ring].map(primary_shares);
+        let members = all.iter().map(|member| {
+            let status = match (before.contains(member), after.contains(member)) {
+                (false, _) => "joining",
+                (_, false) => "leaving",
+                _ if !is_up(member.id) => "down",
+                _ => "valid",
+            };
+            let [ring, pending] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            PlannedMember { id: member.label.to_string(), status, ring, pending }
+        });
+        let mut members: Vec<PlannedMember> = members.collect();
+        members.sort_by(|one, other| one.id.cmp(&other.id));
+        let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
+            balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
+        };
+        Ok(RingPlan {
+            joins,
+            is_forced: matches!(change, Change::ForceRemove(_)),
+            change: tracker.with_transfers(PairReport::all(&moved, label), topology.epoch()),
+            members,
+            balance_before: balance_of(before, &stored.copies),
+            balance_after: balance_of(&after, &copies_by_node(&stored.keys, &ring, usize::MAX)),
+        })
+    }
+
+    /// Returns the bytes of keys and values that would move.
+    pub fn bytes(&self) -> u64 {
+        self.change.pairs.iter().map(|pair| pair.bytes).sum()
+    }
+
+    /// Returns the node that would send the most bytes. Ties go to the first label.
+    pub fn busiest_sender(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.from)
+    }
+
+    /// Returns the node that would receive the most bytes. Ties go to the first label.
+    pub fn busiest_receiver(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.to)
+    }
+
+    fn busiest(&self, node: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
+        let mut traffic: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        for pair in &self.change.pairs {
+            let sum = traffic.entry(node(pair)).or_default();
+            *sum = (sum.0 + pair.bytes, sum.1 + pair.keys);
+        }
+        // `max_by_key` returns the last of equal elements.
+        let (id, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
+        Some(PlannedTraffic { id: id.to_owned(), keys, bytes })
+    }
+}
+
+/// Returns the donor and the receiver of each new copy of a key.
+///
+/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
+/// first of them counts as the donor.
+pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
+    let (losers, gainers, up) = (old.without(new), new.without(old), |node: &&NodeId| is_up(**node));
+    let donor = |nth: usize| losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min());
+    gainers.as_slice().iter().enumerate().filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer))).collect()
+}
+
+impl PairReport {
+    /// Lists the data that each donor sent to each receiver, with the nodes' labels.
+    pub fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
+        let pairs = moved.pairs.iter().map(|(&(from, to), pair)| (label(from), label(to), pair));
+        pairs.map(|(from, to, pair)| PairReport { from, to, keys: pair.keys, bytes: pair.bytes }).collect()
+    }
+}
+
+impl RepairReport {
+    /// Reports a completed repair, with the nodes' labels.
+    pub fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+        let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
+        let left_out = moved.left_out.iter().copied().map(label).collect();
+        RepairReport { pairs, left_out, compared: moved.compared, took }
+    }
+}
+
+#[cfg(test)]
+mod tests;

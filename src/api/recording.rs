@@ -1,0 +1,371 @@
+//! The format of a recording: the events from which the page draws a session.
+//!
+//! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
+//! [guide](mod@crate::guide::page) describes each event.
+
+use std::collections::BTreeMap;
+use std::{fmt, ops::AddAssign, sync::Arc};
+
+use serde::{Serialize, Serializer};
+
+use super::report::Fault;
+use crate::node::Node;
+use crate::protocol::membership::MemberState;
+use crate::ring::Member;
+use crate::ring::topology::{Stage, Topology};
+use crate::types::{Key, NodeId, Time, Value, Version, escape};
+
+/// A session, or the present state of real nodes.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Recording {
+    /// Its title and end.
+    #[serde(flatten)]
+    pub header: RecordingHeader,
+    /// The events, in the order in which they happened.
+    pub events: Vec<TimedEvent>,
+}
+
+impl Recording {
+    /// Returns the recording of a single moment.
+    pub fn of_state(title: String, events: Vec<RecordedEvent>) -> Recording {
+        let events = events.into_iter().map(|event| TimedEvent { virtual_us: Time(0), sequence: 0, event }).collect();
+        Recording { header: RecordingHeader { title, ..RecordingHeader::default() }, events }
+    }
+}
+
+/// The title and the end of a [`Recording`].
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct RecordingHeader {
+    /// The title of the chapter or script; may be empty.
+    pub title: String,
+    /// The seed in decimal digits, since a JSON number does not hold 64 bits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seed: Option<String>,
+    /// The hash that `clock` shows at the end.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub event_hash: Option<String>,
+    /// The time of the end.
+    pub virtual_us: Time,
+    /// The number of stale, failed, lost and explained operations whose messages were not kept.
+    pub only_counted: u64,
+}
+
+/// An event and its time.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct TimedEvent {
+    /// The time.
+    pub virtual_us: Time,
+    /// Orders events of the same time.
+    #[serde(skip)]
+    pub sequence: u64,
+    /// The event.
+    #[serde(flatten)]
+    pub event: RecordedEvent,
+}
+
+/// A node's name.
+pub type Label = Arc<str>;
+
+/// An event of a recording.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+pub enum RecordedEvent {
+    /// A command begins.
+    Command { text: String },
+    /// A command is answered.
+    Answer {
+        text: String,
+        ok: bool,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        plots: Vec<PlotImage>,
+    },
+    /// A paragraph of a chapter.
+    Say { text: String, conclusion: bool },
+    /// A multiple-choice question.
+    Question(QuizQuestion),
+    /// An exercise.
+    Exercise { text: String, hint: String, solution: Vec<String> },
+    /// The ring in force, and during a ring change the one to come.
+    Ring {
+        epoch: u64,
+        replicas: u8,
+        members: Vec<(Label, u16)>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        next: Option<Vec<(Label, u16)>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        stage: Option<&'static str>,
+    },
+    /// The faults of the network that are on.
+    Network { partitions: Vec<Sides>, faults: Vec<String> },
+    /// A node's state and faults.
+    Node { node: Label, state: &'static str, faults: Vec<String> },
+    /// The view of the cluster that some nodes now share.
+    Beliefs {
+        nodes: Vec<Label>,
+        #[serde(flatten)]
+        view: NodeView,
+    },
+    /// A node's keys, log and hints in figures.
+    Figures {
+        node: Label,
+        keys: u64,
+        log_bytes: u64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        hints: Option<BTreeMap<Label, u64>>,
+    },
+    /// The last records of a node's write-ahead log.
+    Log { node: Label, total: usize, continues: bool, records: Vec<LogRecord> },
+    /// An operation begins.
+    Start(Box<OperationStart>),
+    /// The client of an operation has its answer.
+    End {
+        op: u64,
+        outcome: &'static str,
+        acks: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<AsText<ShortValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'static str>,
+    },
+    /// A message leaves.
+    Send {
+        id: u32,
+        from: Label,
+        to: Label,
+        what: &'static str,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        op: Option<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+    },
+    /// A message arrives, or is lost.
+    Arrive { id: u32, fate: &'static str },
+    /// A node holds another version of a key, or none.
+    Store {
+        node: Label,
+        key: AsText<ShortKey>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        version: Option<AsText<Version>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<AsText<ShortValue>>,
+        cause: &'static str,
+    },
+    /// A node stores a hint, or is done with it.
+    Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
+    /// A notable moment, to which the page can jump.
+    Mark {
+        kind: &'static str,
+        text: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+        ops: Vec<u64>,
+    },
+    /// The number of messages in each of `spans` spans of `ms` milliseconds, compressed.
+    Traffic { from_ms: u64, ms: u64, spans: u64, code: String },
+    /// Counts for the last `ms` milliseconds.
+    Counts {
+        ms: u64,
+        #[serde(flatten)]
+        counts: Activity,
+    },
+}
+
+impl RecordedEvent {
+    /// Returns the ring of a topology.
+    pub fn ring(topology: &Topology) -> RecordedEvent {
+        let record = topology.record();
+        let listed = |members: &[Member]| members.iter().map(|member| (member.label.clone(), member.vnodes)).collect();
+        RecordedEvent::Ring {
+            epoch: record.epoch.0,
+            replicas: record.copies,
+            members: listed(&record.members),
+            next: record.change.as_ref().map(|(_, members)| listed(members)),
+            stage: topology.stage().map(Stage::name),
+        }
+    }
+}
+
+/// A plot of an answer.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct PlotImage {
+    /// The text for screen readers.
+    pub title: String,
+    /// A whole SVG file. It is shared, since a live page copies the recording for each update.
+    pub svg: Arc<str>,
+}
+
+/// A record of a write-ahead log, as text.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(untagged)]
+pub enum LogRecord {
+    /// The sequence number, `put` or `delete`, the value, the key and the version.
+    Write(u64, &'static str, String, String, String),
+    /// The sequence number, the kind and the content of any other record.
+    Control(u64, &'static str, String),
+}
+
+/// The request of a client.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct OperationStart {
+    /// The operation's number.
+    pub op: u64,
+    /// The coordinator.
+    pub node: Label,
+    /// `put`, `get` or `del`.
+    pub what: &'static str,
+    /// The key.
+    pub key: AsText<ShortKey>,
+    /// The key's hash, in 16 hexadecimal digits.
+    pub token: String,
+    /// The value of a put.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<AsText<ShortValue>>,
+    /// The key's replicas, in preference order.
+    pub replicas: Vec<Label>,
+    /// The number of replicas that must answer.
+    pub needed: usize,
+    /// True unless a person typed it.
+    pub sample: bool,
+}
+
+/// A multiple-choice question.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct QuizQuestion {
+    /// The question.
+    pub text: String,
+    /// The possible answers.
+    pub choices: Vec<String>,
+    /// The index of the right one.
+    pub correct: usize,
+    /// The explanation that follows the answer.
+    pub why: String,
+}
+
+/// The sides of a partition.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct Sides {
+    /// The nodes of each side.
+    pub sides: Vec<Vec<String>>,
+    /// True if only messages from the first side to the second are lost.
+    pub one_way: bool,
+}
+
+/// A node's view of the others.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct NodeView {
+    /// The leader that it knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<Label>,
+    /// The newest term that it knows.
+    pub term: u64,
+    /// The nodes that it suspects.
+    pub suspects: Vec<Label>,
+    /// The nodes that it believes dead.
+    pub dead: Vec<Label>,
+}
+
+/// Counts of operations and messages, recorded singly or not.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
+pub struct Activity {
+    /// Operations that succeeded.
+    pub ok: u64,
+    /// Operations that failed or timed out.
+    pub failed: u64,
+    /// Stale reads.
+    pub stale: u64,
+    /// Acknowledged writes that were lost to a conflict or to clock skew.
+    pub lost: u64,
+    /// Messages between nodes.
+    pub messages: u64,
+}
+
+impl AddAssign for Activity {
+    fn add_assign(&mut self, other: Activity) {
+        self.ok += other.ok;
+        self.failed += other.failed;
+        self.stale += other.stale;
+        self.lost += other.lost;
+        self.messages += other.messages;
+    }
+}
+
+/// Serializes a value as the text that it displays. Most events are never saved, so the text is made late.
+#[derive(Clone, PartialEq, Debug)]
+pub struct AsText<T>(pub T);
+
+impl<T: fmt::Display> Serialize for AsText<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&self.0)
+    }
+}
+
+/// Displays a key. A long key is cut, and its hash tells it from others with the same beginning.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ShortKey(pub Key);
+
+impl fmt::Display for ShortKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_short(f, self.0.bytes())?;
+        if self.0.bytes().len() > MAX_TEXT { write!(f, "{:08x}..", self.0.token().0 >> 32) } else { Ok(()) }
+    }
+}
+
+/// Displays a value, and holds no more of it than that takes.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ShortValue(Value);
+
+impl ShortValue {
+    /// Keeps the beginning of `value`.
+    pub fn text(value: &Value) -> AsText<ShortValue> {
+        AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
+    }
+}
+
+impl fmt::Display for ShortValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_short(f, &self.0)
+    }
+}
+
+fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
+    let is_inside_char = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
+    let end = (MAX_TEXT - 3..=MAX_TEXT).rev().find(|at| !is_inside_char(at)).unwrap_or(MAX_TEXT);
+    let parts = bytes.get(..end).unwrap_or(bytes).split(|byte| *byte == b'\\');
+    f.write_str(&parts.map(escape::escaped).collect::<Vec<_>>().join("\\\\"))?;
+    f.write_str(if bytes.len() > MAX_TEXT { ".." } else { "" })
+}
+
+/// Bytes of a key or value that are shown.
+const MAX_TEXT: usize = 64;
+
+/// Returns the event for the network's part of `faults`.
+pub fn network_event(faults: &[Fault]) -> RecordedEvent {
+    let partitions = faults.iter().filter_map(|fault| match fault {
+        Fault::Partition { sides, is_one_way } => Some(Sides { sides: sides.clone(), one_way: *is_one_way }),
+        _ => None,
+    });
+    let faults = faults.iter().filter(|fault| fault.node().is_none()).map(Fault::to_string).collect();
+    RecordedEvent::Network { partitions: partitions.collect(), faults }
+}
+
+/// Returns the event that counts a node's keys, log bytes and hints.
+pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEvent {
+    let stats = node.replica().store().stats();
+    let mut hints = BTreeMap::new();
+    node.hints().iter().for_each(|(target, _)| *hints.entry(target).or_default() += 1);
+    let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
+    RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, log_bytes: stats.log_bytes, hints }
+}
+
+/// Returns a node's view of the others. `now` is its monotonic time.
+pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
+    let agent = node.agent();
+    let members_in = |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
+    let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
+    let (suspects, dead) = (labels(MemberState::Suspect), labels(MemberState::Down));
+    NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
+}

@@ -1,0 +1,168 @@
+//! Metrics of the cluster and of simulated clients, and reports of lost writes.
+
+use serde::Serialize;
+
+use super::RepairCounts;
+use crate::protocol::hints::HintCounts;
+use crate::types::{Level, Time, Version};
+
+/// The workload of simulated clients.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct ClientsOptions {
+    /// The number of clients, from 1 to [`MAX_CLIENTS`](crate::cluster::MAX_CLIENTS).
+    pub clients: usize,
+    /// The share of operations that are reads, from 0 to 1.
+    pub reads: f64,
+    /// The consistency level; `None` for the cluster's default.
+    pub level: Option<Level>,
+    /// The time for which the clients send requests.
+    pub duration: Time,
+}
+
+/// The results of simulated clients.
+#[derive(Clone, Debug)]
+pub struct ClientsReport {
+    /// The number of clients.
+    pub clients: usize,
+    /// The time until the last client had its last answer.
+    pub took: Time,
+    /// `put` and `get`.
+    pub operations: Vec<OperationMetrics>,
+    /// The requests that took far longer than the median, if there were any.
+    pub stall: Option<Stall>,
+    /// The number of reads that missed a write which was acknowledged before they began.
+    pub stale: u64,
+}
+
+/// Requests of simulated clients that took far longer than the median.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Stall {
+    /// The number of requests.
+    pub requests: u64,
+    /// The latency that each exceeded: ten times the median, and at least 100 ms.
+    #[serde(rename = "threshold_virtual_us")]
+    pub threshold: Time,
+    /// The sum of their latencies.
+    #[serde(rename = "waited_virtual_us")]
+    pub waited: Time,
+}
+
+/// The metrics of a cluster since it was opened.
+#[derive(Clone, Debug)]
+pub struct MetricsReport {
+    /// `put`, `get`, `del`.
+    pub operations: Vec<OperationMetrics>,
+    /// The same operations by coordinator.
+    pub nodes: Vec<NodeMetrics>,
+    /// Operations not answered yet.
+    pub in_flight: u64,
+    /// The messages between nodes, by fate.
+    pub messages: MessageCounts,
+    /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
+    pub late_answers: u64,
+    /// Replicas that read repair updated, before or after the answer.
+    pub read_repairs: u64,
+    /// The totals of anti-entropy repair.
+    pub repairs: RepairCounts,
+    /// The totals of hinted handoff.
+    pub hints: HintCounts,
+    /// Acknowledged writes that an earlier write hides because clocks were skewed.
+    pub lost_to_skew: LossesReport,
+    /// Acknowledged writes that a conflicting write hides. This happens at levels below a quorum.
+    pub lost_to_conflict: LossesReport,
+    /// Reads of values answered by a node's cache.
+    pub cache_hits: u64,
+    /// Reads of values that went to the log, or found no value.
+    pub cache_misses: u64,
+}
+
+/// Acknowledged writes that were lost for one reason.
+#[derive(Clone, Debug)]
+pub struct LossesReport {
+    /// The number of lost writes.
+    pub count: u64,
+    /// The last twenty of them, oldest first.
+    pub newest: Vec<LostWrite>,
+}
+
+/// An acknowledged write that another hides.
+#[derive(Clone, Debug)]
+pub struct LostWrite {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The write that is lost.
+    pub lost: WriteSummary,
+    /// The write that hides it.
+    pub winner: WriteSummary,
+    /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
+    pub before: Time,
+    /// The time by which the winner's timestamp is later.
+    pub ahead: Time,
+}
+
+/// An acknowledged write, as a report shows it.
+#[derive(Clone, Debug)]
+pub struct WriteSummary {
+    /// The value; `None` for a delete, or if it is longer than 40 bytes.
+    pub value: Option<Vec<u8>>,
+    /// True for a delete.
+    pub is_deletion: bool,
+    /// The coordinator that chose the version.
+    pub through: String,
+    /// The time of the acknowledgement.
+    pub at: Time,
+    /// The version written.
+    pub version: Version,
+}
+
+/// The metrics of the operations that one node coordinated.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeMetrics {
+    /// The coordinator; `None` for operations that were refused before they had one.
+    pub id: Option<String>,
+    /// The kinds of operation that occurred, in the order `put`, `get`, `del`.
+    pub operations: Vec<OperationMetrics>,
+}
+
+/// The counts and latencies of one kind of operation.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct OperationMetrics {
+    /// The name of the command.
+    pub name: &'static str,
+    /// Successful operations.
+    pub ok: u64,
+    /// Operations that failed without effect (E201).
+    pub failed: u64,
+    /// Operations that timed out with an unknown effect (E202).
+    pub indeterminate: u64,
+    /// The mean.
+    #[serde(rename = "mean_us")]
+    pub mean: Time,
+    /// The median. All quantiles are accurate to 0.1 %.
+    #[serde(rename = "p50_us")]
+    pub p50: Time,
+    /// The 95th percentile.
+    #[serde(rename = "p95_us")]
+    pub p95: Time,
+    /// The 99th percentile.
+    #[serde(rename = "p99_us")]
+    pub p99: Time,
+    /// The maximum.
+    #[serde(rename = "max_us")]
+    pub max: Time,
+}
+
+/// Counts of all messages so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MessageCounts {
+    /// Given to the network.
+    pub sent: u64,
+    /// Second copies that the network made.
+    pub duplicated: u64,
+    /// Handed to a process.
+    pub delivered: u64,
+    /// Lost: at random, to a partition, or at a node whose process is down.
+    pub dropped: u64,
+    /// On their way.
+    pub in_flight: u64,
+}

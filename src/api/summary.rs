@@ -1,0 +1,190 @@
+//! Builds reports from rings and replicas. All backends share this, so that their figures mean the same.
+
+use std::collections::BTreeMap;
+
+use super::error::Error;
+use super::report::{
+    CopyState, NodeReport, NodeStatus, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport,
+    StatusReport, TokenReport,
+};
+use crate::node::Replica;
+use crate::ring::topology::{Stage, Topology};
+use crate::ring::{Member, Ring};
+use crate::types::{Entry, Epoch, Key, NodeId, Time};
+
+/// The keys on the nodes that are up.
+#[derive(Debug, Default)]
+pub struct StoredKeys {
+    /// Distinct keys with a visible value, in (token, key) order.
+    pub keys: Vec<Key>,
+    /// The number of copies with a visible value on each node.
+    pub copies: BTreeMap<NodeId, u64>,
+}
+
+impl StatsReport {
+    /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
+    pub fn of(
+        nodes: impl Iterator<Item = (NodeId, NodeReport)>,
+        stored: &StoredKeys,
+        ring: &Ring,
+        operations: OperationCounts,
+    ) -> StatsReport {
+        let (all, primaries) = (stored.keys.len() as u64, copies_by_node(&stored.keys, ring, 1));
+        let counted = |(id, node)| {
+            let [keys, primaries] = [&stored.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
+            NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
+        };
+        let nodes: Vec<_> = nodes.collect();
+        let down_ids: Vec<NodeId> = nodes.iter().filter(|(_, node)| node.state == "down").map(|(id, _)| *id).collect();
+        let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
+        nodes.sort_by(|one, other| one.id.cmp(&other.id));
+        let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
+        let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
+        let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
+        let is_down = |id: &NodeId| down_ids.contains(id);
+        let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
+        let uncounted = if is_partial {
+            "copies and the keys without a live replica are not counted"
+        } else {
+            "copies are not counted"
+        };
+        let mut notes = down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
+        if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
+            let until = "none is purged until all nodes are up, or the dead nodes are removed";
+            notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
+        }
+        let copies = nodes.iter().map(|node| node.keys).sum();
+        StatsReport { keys: all, is_partial, copies, nodes, cv, max_over_mean, operations, notes }
+    }
+}
+
+impl NodeReport {
+    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
+    pub fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+        let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
+        let (cache_hits, cache_misses, log_bytes) = (stats.hits, stats.misses, stats.log_bytes);
+        NodeReport {
+            id,
+            state,
+            tokens,
+            cache_hits,
+            cache_misses,
+            log_bytes,
+            tombstones: stats.tombstones,
+            ..NodeReport::default()
+        }
+    }
+}
+
+impl ReplicaCopy {
+    /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica cannot be read.
+    pub fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+        let state = match &found {
+            None => CopyState::Unknown,
+            Some(None) => CopyState::Missing,
+            Some(Some(Entry { value: None, .. })) => CopyState::Deleted,
+            Some(Some(entry)) if entry.visible(now).is_none() => CopyState::Expired,
+            Some(Some(_)) => CopyState::Stored,
+        };
+        let entry = found.flatten();
+        let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
+        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version) }
+    }
+}
+
+impl StatusReport {
+    /// Reports a node as `nodetool status` does.
+    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+        StatusReport {
+            vitality: if node.state == "down" { NodeStatus::Down } else { NodeStatus::Up },
+            phase: match node.state {
+                "joining" => 'J',
+                "leaving" => 'L',
+                _ => 'N',
+            },
+            load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
+            tokens: node.tokens,
+            owns: ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective),
+            host_id,
+            is_recovering: node.state == "recovering",
+            faults: node.faults,
+            id: node.id,
+        }
+    }
+}
+
+impl RingReport {
+    /// Reports the ring of these members. O(tokens).
+    pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
+        let shares = [primary_shares(ring), shares(ring, usize::MAX)];
+        let owners = members.iter().map(|member| {
+            let [primary, effective] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            OwnerReport { id: member.label.to_string(), tokens: member.vnodes, primary, effective }
+        });
+        let mut owners: Vec<OwnerReport> = owners.collect();
+        owners.sort_by(|one, other| one.id.cmp(&other.id));
+        let labels: BTreeMap<NodeId, &str> = members.iter().map(|member| (member.id, &*member.label)).collect();
+        let replicas = |token| ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()));
+        let tokens =
+            ring.tokens().map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
+        RingReport { owners, tokens: tokens.collect(), epoch, hash: ring.fingerprint() }
+    }
+}
+
+impl Placement {
+    /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
+    pub fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
+        let ring = topology.ring();
+        let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
+        let (token, _) = owner.ok_or(Error::NoNodes)?;
+        let labels = topology.replicas(key.token()).as_slice().iter().filter_map(|node| topology.label(*node));
+        Ok(Placement { hash: key.token().0, token: token.0, replicas: labels.map(|label| label.to_string()).collect() })
+    }
+}
+
+/// Returns a note that names the nodes which are down, followed by the text for `one` or for `several` of them.
+pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
+    match down {
+        [] => Vec::new(),
+        [node] => vec![format!("{node} is down: {one}")],
+        nodes => vec![format!("{} are down: {several}", nodes.join(", "))],
+    }
+}
+
+/// Returns the share of the hash space for which each node is the primary, from 0 to 1.
+pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
+    shares(ring, 1)
+}
+
+/// Returns the share of the hash space for which each node is among the first `copies` replicas.
+pub fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+    let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
+    for (range, owners) in ring.ranges() {
+        let span = u128::from(range.last.0 - range.first.0) + 1;
+        owners.as_slice().iter().take(copies).for_each(|node| *hashes.entry(*node).or_default() += span);
+    }
+    hashes.into_iter().map(|(node, span)| (node, span as f64 / (1u128 << 64) as f64)).collect()
+}
+
+/// Returns the number of `keys` for which each node is among the first `copies` replicas.
+pub(super) fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
+    let mut counts = BTreeMap::new();
+    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies)) {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}
+
+/// Returns the coefficient of variation and the maximum over the mean of the keys per token, given (keys, tokens).
+pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
+    let loads: Vec<f64> = nodes.map(|(keys, tokens)| keys as f64 / f64::from(tokens)).collect();
+    let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
+    let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
+    let max = loads.iter().copied().fold(0.0, f64::max);
+    if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
+}
+
+/// Returns the name of a stage, or `settled` if the ring is not changing.
+pub fn stage_name(stage: Option<Stage>) -> &'static str {
+    stage.map_or("settled", Stage::name)
+}

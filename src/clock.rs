@@ -1,7 +1,0 @@
-//! The machine's clocks and its boot id, for the runtimes: the embedded store, node processes and servers. The modules below
-//! this one take time as an argument.
-//!
-//! Tests: `clock/time/tests.rs`, and the tests in `clock/boot_id.rs`.
-
-pub mod boot_id;
-pub mod time;

@@ -1,0 +1,362 @@
+//! The history of writes and their acknowledgements, against which the cluster is checked. It decides nothing.
+//!
+//! For each key it keeps the newest acknowledged version with the nodes that confirmed it (KV-1), and a hash of every entry
+//! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
+//! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
+//!
+//! Caveats: memory grows by eight bytes a write, unless it is [limited](AckHistory::limit_memory). A node that confirms a
+//! version again after losing it still counts as having lost it. After a reopening, the newest recovered version of each key
+//! counts as acknowledged.
+
+mod lost_writes;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::cluster::check::rules::{Holds, shown};
+use crate::protocol::operation::NodeList;
+use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
+
+pub(in crate::cluster) use lost_writes::{HiddenWrite, HiddenWrites, TimedWrite, WriteStart};
+
+/// The history of all keys.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct AckHistory {
+    keys: HashMap<Key, KeyHistory, ByToken<0>>,
+    /// The number of reads checked.
+    pub reads: u64,
+    /// The violations of KV-4 among them.
+    pub unwritten_reads: Vec<String>,
+    /// An operator has deleted all versions up to this one.
+    cleared_before: Option<Version>,
+    /// The number of acknowledged writes.
+    pub writes: u64,
+    power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
+    /// True if the history began with data found on disk.
+    pub is_recovered: bool,
+    pub lost_to_skew: HiddenWrites,
+    pub lost_to_conflict: HiddenWrites,
+    /// The number of keys at which deleted keys are forgotten; `None` unless memory is limited.
+    sweeps_at: Option<usize>,
+}
+
+/// The effect of a power loss on one key: `node` had the version `had` before, and only `kept` after it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::cluster) struct UnsyncedLoss {
+    pub node: NodeId,
+    pub had: Version,
+    pub kept: Version,
+    /// A majority of the replicas that the key had then.
+    pub quorum: usize,
+    /// True if the key had one replica then, and this node was it.
+    pub was_only_replica: bool,
+}
+
+/// The history of one key.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct KeyHistory {
+    /// The newest acknowledged write.
+    pub acked: Option<AckedWrite>,
+    /// The hashes of all entries written, sorted.
+    written: Vec<u64>,
+    /// The newest delete that was acknowledged or is indeterminate.
+    deleted: Option<Version>,
+    /// The deletes without an outcome: they are under way, or their coordinator is gone.
+    deleting: BTreeSet<Version>,
+    /// The versions that expire, and when.
+    expiring: Vec<(Version, Time)>,
+    /// The newest write that may or may not have taken effect.
+    indeterminate: Option<Box<TimedWrite>>,
+}
+
+/// A write that was acknowledged to its client.
+#[derive(Clone, Debug)]
+pub(in crate::cluster) struct AckedWrite {
+    pub version: Version,
+    pub is_tombstone: bool,
+    expires: Option<Time>,
+    /// The nodes that confirmed it.
+    pub confirmed: NodeList,
+    /// The nodes that it was sent to: during a ring change, the owners on both rings.
+    targets: NodeList,
+    /// The nodes that have since stopped being owners, and have dropped it.
+    former_owners: NodeList,
+    summary: TimedWrite,
+    /// The epoch and the level of the write. They are unknown for a recovered version.
+    pub guarantee: Option<(Epoch, Level)>,
+}
+
+impl AckedWrite {
+    pub fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
+        let (version, is_tombstone, expires) = (entry.version, entry.value.is_none(), entry.expires);
+        let (former_owners, summary) = (NodeList::NONE, TimedWrite::new(entry));
+        AckedWrite { version, is_tombstone, expires, confirmed, targets, former_owners, summary, guarantee: None }
+    }
+
+    /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
+    ///
+    /// If all targets confirmed and keep it, every replica must. Otherwise only those that confirmed it and stayed owners.
+    pub fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
+        let was_everywhere = self.targets.as_slice().iter().all(|node| self.confirmed.contains(*node) && keeps(*node));
+        let has_stayed = |node| self.confirmed.contains(node) && !self.former_owners.contains(node);
+        replicas.as_slice().iter().filter(|node| keeps(**node) && (was_everywhere || has_stayed(**node))).count()
+    }
+
+    /// Returns the time of the acknowledgement.
+    pub fn at(&self) -> Time {
+        self.summary.acknowledged
+    }
+
+    /// Returns true for a delete, and for a value that has expired.
+    pub fn is_gone(&self, now: Time) -> bool {
+        self.is_tombstone || self.expires.is_some_and(|at| at <= now)
+    }
+
+    fn unconfirm(&mut self, has_dropped: impl Fn(NodeId) -> bool) {
+        self.confirmed = self.confirmed.as_slice().iter().copied().filter(|node| !has_dropped(*node)).collect();
+    }
+}
+
+impl KeyHistory {
+    /// Returns true if the acknowledged write need not be found: it is a delete, has expired, or may have been deleted.
+    pub fn may_be_gone(&self, now: Time) -> bool {
+        self.acked.as_ref().is_some_and(|write| write.is_gone(now) || self.may_be_deleted_since(write.version, now))
+    }
+
+    /// Returns true if a write at or above `version` is a delete that may take effect, or has expired.
+    ///
+    /// A delete can have the same version if its coordinator's clock was set back and its log lost the earlier write.
+    pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
+        let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
+        self.deleted.max(self.deleting.last().copied()) >= Some(version) || self.expiring.iter().any(has_expired)
+    }
+
+    /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take effect.
+    fn settle_delete(&mut self, version: Version) {
+        self.deleted = self.deleted.max(self.deleting.take(&version));
+    }
+
+    /// Returns true if the key has no value and no newer delete is under way.
+    fn can_be_forgotten(&self, now: Time) -> bool {
+        let Some(write) = &self.acked else { return self.deleting.is_empty() };
+        write.is_gone(now) && self.deleting.last() <= Some(&write.version)
+    }
+}
+
+/// Hashes the version, value and expiry of an entry.
+fn hash(entry: &Entry) -> u64 {
+    let Version { time, coordinator, counter } = entry.version;
+    let seed = time.0 ^ u64::from(coordinator.0).rotate_left(32) ^ u64::from(counter).rotate_left(48);
+    let seed = xxh3_64_with_seed(&entry.expires.unwrap_or(Time::NEVER).0.to_le_bytes(), seed);
+    entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
+}
+
+impl AckHistory {
+    /// Notes an entry that a client wants written.
+    pub fn on_write(&mut self, key: &Key, entry: &Entry) {
+        let history = self.keys.entry(key.clone()).or_default();
+        history.deleting.extend(entry.value.is_none().then_some(entry.version));
+        if let Some(hash) = self.sweeps_at.is_none().then(|| hash(entry))
+            && let Err(index) = history.written.binary_search(&hash)
+        {
+            history.written.insert(index, hash);
+            history.expiring.extend(entry.expires.map(|expires| (entry.version, expires)));
+        }
+    }
+
+    /// Notes that a write has definitely failed.
+    pub fn on_failed(&mut self, key: &Key, version: Version) {
+        if let Some(history) = self.keys.get_mut(key) {
+            history.deleting.remove(&version);
+        }
+    }
+
+    /// Notes an acknowledged write, unless a clear has overtaken it.
+    pub fn acknowledged(&mut self, key: &Key, write: AckedWrite) {
+        if Some(write.version) > self.cleared_before {
+            let history = self.keys.entry(key.clone()).or_default();
+            history.settle_delete(write.version);
+            history.acked.take_if(|known| known.version < write.version);
+            history.acked.get_or_insert(write);
+        }
+    }
+
+    /// Notes that one more node has confirmed a version after it was acknowledged.
+    pub fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
+        let write = self.keys.get_mut(key).and_then(|history| history.acked.as_mut());
+        if let Some(write) = write.filter(|write| write.version == version) {
+            write.confirmed.push(node);
+        }
+    }
+
+    /// KV-4: checks an entry that a read has returned.
+    pub fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
+        self.reads += 1;
+        if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
+            let what = format!("KV-4 a read of {} returned version {}, which nobody wrote", shown(key), entry.version);
+            self.unwritten_reads.push(what);
+        }
+    }
+
+    /// Notes an entry that recovery has found at `node`, one of the key's `owners`. It counts as acknowledged, unless
+    /// another node knows that it `is_deleted`.
+    pub fn on_recovered(&mut self, key: &Key, entry: &Entry, node: NodeId, owners: &[NodeId], is_deleted: bool) {
+        self.is_recovered = true;
+        self.on_write(key, entry);
+        if !is_deleted {
+            self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
+            self.on_confirmed(key, entry.version, node);
+        }
+    }
+
+    /// Notes that an operator has deleted all versions up to `before`.
+    pub fn on_cleared(&mut self, before: Version) {
+        self.cleared_before = Some(before);
+        self.keys.values_mut().for_each(|history| drop(history.acked.take_if(|write| write.version <= before)));
+    }
+
+    /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
+    pub fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
+        for (write, gainers) in self.acked_mut().filter_map(|(key, write)| Some((write, gainers(key)?))) {
+            write.unconfirm(|node| gainers.contains(node));
+        }
+    }
+
+    /// Notes that a ring change is complete: the nodes that lost a key drop it.
+    pub fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
+        for (write, losers) in self.acked_mut().filter_map(|(key, write)| Some((write, losers(key)?))) {
+            write.former_owners = write.former_owners.as_slice().iter().chain(losers.as_slice()).copied().collect();
+        }
+    }
+
+    fn acked_mut(&mut self) -> impl Iterator<Item = (&Key, &mut AckedWrite)> {
+        self.keys.iter_mut().filter_map(|(key, history)| Some((key, history.acked.as_mut()?)))
+    }
+
+    /// Notes that `node` was removed with all its data. `held` has the newest version of each key on the other nodes.
+    ///
+    /// Returns the keys that were lost with the node, sorted. No check asks for them again. A write that power losses
+    /// had destroyed before does not count.
+    pub fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
+        let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
+        let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
+        keys.retain(|key| {
+            let Some(history) = self.keys.get_mut(key) else { return false };
+            history.acked.iter_mut().for_each(|write| write.unconfirm(|holder| holder == node));
+            let lost = history.acked.take_if(|write| held.get(key) < Some(&write.version));
+            // A lost tombstone matters only if an older version comes back without it.
+            lost.is_some_and(|write| !write.is_gone(now) || held.contains_key(key))
+        });
+        keys
+    }
+
+    /// Notes what a node that is up again has lost of a key to a power loss.
+    pub fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
+        if loss.kept < loss.had {
+            self.power_losses.entry(key).or_default().push(loss);
+        }
+    }
+
+    /// Makes memory grow only with the keys that have a value, not with the writes. This turns KV-4 off.
+    pub fn limit_memory(&mut self) {
+        self.sweeps_at = Some(MIN_SWEEP_KEYS);
+        self.keys.values_mut().for_each(|history| history.written = Vec::new());
+    }
+
+    /// Forgets the keys without a value, whenever the number of keys has doubled.
+    fn sweep(&mut self, now: Time) {
+        if self.sweeps_at.is_some_and(|limit| self.keys.len() >= limit) {
+            self.keys.retain(|_, history| !history.can_be_forgotten(now));
+            self.sweeps_at = Some(MIN_SWEEP_KEYS.max(2 * self.keys.len()));
+        }
+    }
+
+    /// Returns the number of keys, and of hashes of entries.
+    #[cfg(test)]
+    pub fn size(&self) -> (usize, usize) {
+        (self.keys.len(), self.keys.values().map(|history| history.written.len()).sum())
+    }
+
+    pub fn get(&self, key: &Key) -> Option<&KeyHistory> {
+        self.keys.get(key)
+    }
+
+    /// Returns the newest acknowledged write of a key.
+    pub fn newest(&self, key: &Key) -> Option<&AckedWrite> {
+        self.get(key)?.acked.as_ref()
+    }
+
+    /// Returns the oldest version of a key that a read which begins now should return.
+    pub fn due(&self, key: &Key) -> Option<Version> {
+        self.newest(key).filter(|write| !self.is_destroyed(key, write)).map(|write| write.version)
+    }
+
+    /// Returns every key ever written with its history, sorted.
+    pub fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
+        let mut keys: Vec<_> = self.keys.iter().collect();
+        keys.sort_unstable_by_key(|(key, _)| *key);
+        keys.into_iter()
+    }
+
+    /// Returns the newest acknowledged write of each key, sorted by key.
+    pub fn acked(&self) -> impl Iterator<Item = (&Key, &AckedWrite)> {
+        self.keys().filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
+    }
+
+    /// Returns those [acknowledged writes](AckHistory::acked) that cannot have been deleted and have not expired.
+    pub fn live(&self, now: Time) -> impl Iterator<Item = (&Key, &AckedWrite)> {
+        let live = self.keys().filter(move |(_, history)| !history.may_be_gone(now));
+        live.filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
+    }
+
+    /// Returns true if a client wrote exactly this entry, or if memory is limited. A value that has expired by `now` may
+    /// have become a tombstone.
+    pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
+        let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
+        let is_in = |history: &KeyHistory| {
+            history.written.binary_search(&hash(entry)).is_ok()
+                || (entry.value.is_none() && history.expiring.iter().any(has_expired))
+        };
+        self.sweeps_at.is_some() || self.get(key).is_some_and(is_in)
+    }
+
+    /// Returns the power losses that took this version from a node.
+    fn losses(&self, key: &Key, version: Version) -> impl Iterator<Item = &UnsyncedLoss> {
+        self.power_losses.get(key).into_iter().flatten().filter(move |loss| loss.kept < version && version <= loss.had)
+    }
+
+    /// Returns true if a power loss has taken this version from `node`.
+    pub fn has_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        self.losses(key, version).any(|loss| loss.node == node)
+    }
+
+    /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
+    /// had then, or from a node that is `unaware` of its loss.
+    ///
+    /// Only nodes that confirmed it count. For a version older than `newest` they are no longer known, so all count.
+    pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version, unaware: impl Holds) -> bool {
+        let had_confirmed = |node| newest.version != version || newest.confirmed.contains(node);
+        let mut nodes = BTreeSet::new();
+        self.losses(key, version).filter(|loss| had_confirmed(loss.node)).any(|loss| {
+            nodes.insert(loss.node);
+            nodes.len() >= loss.quorum || unaware(loss.node)
+        })
+    }
+
+    /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
+    /// replica: the others that confirmed it have left the ring then.
+    pub fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
+        let confirmed = write.confirmed.as_slice();
+        (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
+            || self.losses(key, write.version).any(|loss| loss.was_only_replica)
+    }
+}
+
+/// Fewer keys are not worth a sweep.
+const MIN_SWEEP_KEYS: usize = 4_096;
+/// The most violations of one kind that are kept. More would say nothing new.
+pub(in crate::cluster) const MAX_FINDINGS: usize = 20;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,182 @@
+//! Detects acknowledged writes that another write hides, against the intent of their clients.
+//!
+//! The newest version wins, so of two acknowledged writes of a key one is hidden. Mostly that is an intended overwrite.
+//! Two cases are not, and are counted and reported:
+//!
+//! - Lost to clock skew (KV-10): a write that ended before this one began has the newer version. That write was
+//!   acknowledged, or it was indeterminate and some replica has it.
+//! - Lost to a conflict: the writes have different values, and neither could see the other. That is, no replica
+//!   confirmed both, and none that confirmed the later one held the earlier one, or a newer version, when it began. The
+//!   lower version is lost.
+//!
+//! Two majorities share a replica, so there are no conflicts at quorum.
+//!
+//! Caveats: a write is compared, when it is acknowledged, only with the newest acknowledged version. The writes that
+//! this version had overwritten are not counted again. A recovered write has the times of its version.
+
+use std::collections::VecDeque;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{AckHistory, AckedWrite};
+use crate::cluster::push_bounded;
+use crate::protocol::operation::NodeList;
+use crate::types::{Entry, Key, NodeId, Time, Value, Version};
+
+/// A write with its times, as the report of a loss shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TimedWrite {
+    pub version: Version,
+    /// The hash of the value; `None` for a delete.
+    hash: Option<u64>,
+    /// The value, unless it is long.
+    pub value: Option<Value>,
+    pub began: Time,
+    /// The time of the answer to its client.
+    pub acknowledged: Time,
+}
+
+/// The state of a key when a write of it began.
+#[derive(Clone, Debug)]
+pub struct WriteStart {
+    at: Time,
+    /// The newest acknowledged write, and those replicas of the new write that held it or a newer version.
+    newest: Option<(TimedWrite, NodeList)>,
+    /// The newest indeterminate write.
+    indeterminate: Option<TimedWrite>,
+}
+
+/// A lost write, and the one that hides it.
+#[derive(Clone, Debug)]
+pub struct HiddenWrite {
+    pub key: Key,
+    pub lost: TimedWrite,
+    pub winner: TimedWrite,
+    /// True once the user has seen it.
+    is_reported: bool,
+}
+
+/// The writes lost for one reason.
+#[derive(Debug, Default)]
+pub struct HiddenWrites {
+    pub count: u64,
+    /// The last of them, oldest first.
+    pub newest: VecDeque<HiddenWrite>,
+}
+
+impl TimedWrite {
+    pub(super) fn new(entry: &Entry) -> TimedWrite {
+        let (version, hash) = (entry.version, entry.value.as_deref().map(xxh3_64));
+        let value = entry.value.as_ref().filter(|value| value.len() <= MAX_VALUE_BYTES).cloned();
+        TimedWrite { version, hash, value, began: version.time, acknowledged: version.time }
+    }
+
+    pub fn is_tombstone(&self) -> bool {
+        self.hash.is_none()
+    }
+}
+
+impl HiddenWrite {
+    /// Returns the time from the winner's acknowledgement to the start of the lost write.
+    pub fn before(&self) -> Time {
+        self.lost.began.since(self.winner.acknowledged)
+    }
+
+    /// Returns how much later the winner's timestamp is. That need not be the skew of either node's clock: a hybrid
+    /// clock also follows the versions that it sees.
+    pub fn ahead(&self) -> Time {
+        self.winner.version.time.since(self.lost.version.time)
+    }
+}
+
+impl HiddenWrites {
+    fn push(&mut self, key: &Key, lost: &TimedWrite, winner: &TimedWrite) {
+        self.count += 1;
+        let loss = HiddenWrite { key: key.clone(), lost: lost.clone(), winner: winner.clone(), is_reported: false };
+        push_bounded(&mut self.newest, loss, MAX_LISTED);
+    }
+}
+
+impl AckHistory {
+    /// Returns the acknowledged write that a stale read has missed. The read began at `began`; `found` is the version
+    /// that it found, and true if that has a value.
+    pub fn missed(&self, key: &Key, found: (Option<Version>, bool), began: Time) -> Option<&TimedWrite> {
+        let (version, has_value) = found;
+        let write = self.newest(key).filter(|write| version < Some(write.version) && write.at() <= began)?;
+        ((has_value || !write.is_gone(began)) && !self.is_destroyed(key, write)).then_some(&write.summary)
+    }
+
+    /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported: all of them, or only
+    /// those of a key that a version `hides`.
+    pub fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
+        let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by);
+        let losses = self.lost_to_conflict.newest.iter_mut().filter(|loss| is_meant(loss));
+        losses.filter_map(|loss| (!std::mem::replace(&mut loss.is_reported, true)).then(|| loss.clone())).collect()
+    }
+
+    /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node has a version or a
+    /// newer one.
+    pub fn start_write(
+        &self,
+        key: &Key,
+        replicas: NodeList,
+        now: Time,
+        holds: impl Fn(NodeId, Version) -> bool,
+    ) -> WriteStart {
+        let history = self.get(key);
+        let newest = history.and_then(|history| history.acked.as_ref()).map(|newest| {
+            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.version);
+            (newest.summary.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
+        });
+        WriteStart { at: now, newest, indeterminate: history.and_then(|key| key.indeterminate.as_deref()).cloned() }
+    }
+
+    /// Notes that a write may or may not take effect.
+    pub fn on_indeterminate(&mut self, key: &Key, entry: &Entry, start: &WriteStart, now: Time) {
+        let write = TimedWrite { began: start.at, acknowledged: now, ..TimedWrite::new(entry) };
+        let history = self.keys.entry(key.clone()).or_default();
+        history.settle_delete(entry.version);
+        if history.indeterminate.as_ref().is_none_or(|known| known.version < write.version) {
+            history.indeterminate = Some(Box::new(write));
+        }
+    }
+
+    /// Notes that a write is acknowledged. `newer` is a version above it that a replica has reported.
+    pub fn on_stored(
+        &mut self,
+        key: &Key,
+        mut write: AckedWrite,
+        start: WriteStart,
+        newer: Option<Version>,
+        now: Time,
+    ) {
+        self.writes += 1;
+        (write.summary.began, write.summary.acknowledged) = (start.at, now);
+        self.detect_loss(key, &write, &start, newer);
+        self.acknowledged(key, write);
+        self.sweep(now);
+    }
+
+    fn detect_loss(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart, newer: Option<Version>) {
+        let indeterminate = start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
+        let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
+        if let Some(winner) = earlier.find(|earlier| earlier.version > write.version) {
+            return self.lost_to_skew.push(key, &write.summary, winner);
+        }
+        let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else { return };
+        let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
+        let had_other = |node| other.confirmed.contains(node) || holders.is_some_and(|(_, nodes)| nodes.contains(node));
+        if other.summary.hash != write.summary.hash && !write.confirmed.as_slice().iter().copied().any(had_other) {
+            let (lost, winner) = if write.version < other.version { (write, other) } else { (other, write) };
+            self.lost_to_conflict.push(key, &lost.summary, &winner.summary);
+        }
+    }
+}
+
+/// The most losses of one kind that are listed.
+const MAX_LISTED: usize = 20;
+/// The longest value that is kept for a report. The history keeps one for every key.
+const MAX_VALUE_BYTES: usize = 40;
+
+#[cfg(test)]
+mod tests;

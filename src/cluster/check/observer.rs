@@ -1,0 +1,355 @@
+//! The observer: it sees every node and every message, and applies the [rules](crate::cluster::check::rules) event by event.
+//! Tests and campaigns turn it on. Without it most of these calls return at once.
+//!
+//! This file checks the control plane: elections, gossip and topologies. Its submodules check the data.
+
+mod availability;
+mod durability;
+mod moves;
+mod values;
+
+use std::collections::BTreeMap;
+
+use self::{availability::Impairments, durability::Confirmations};
+use crate::api::latency::Latency;
+use crate::cluster::check::rules::Finding;
+use crate::cluster::check::rules::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
+use crate::cluster::check::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
+use crate::cluster::check::rules::moves::RebalanceChecker;
+use crate::cluster::event::SimEvent;
+use crate::cluster::{Checkers, Cluster, NodeId, OPERATOR, Probe, Simulation};
+use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
+use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
+use crate::protocol::envelope::{Body, Envelope, OperationId};
+use crate::protocol::membership::{MemberState, MemberView};
+use crate::ring::topology::Topology;
+use crate::types::{Epoch, Time, Version};
+
+/// The checkers that need every event, and their memory.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Observer {
+    pub elections: ElectionChecker,
+    pub memberships: MembershipChecker,
+    pub moves: RebalanceChecker,
+    /// The number of hits of each probe.
+    pub probes: BTreeMap<Probe, u64>,
+    impairments: Impairments,
+    /// The highest version up to which a clear or a repair has made replicas refuse writes.
+    floor: Option<Version>,
+    /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
+    overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
+    confirmed: BTreeMap<NodeId, Confirmations>,
+    /// The newest term and epoch that each voter was checked to have accepted.
+    accepted: BTreeMap<NodeId, (u64, Epoch)>,
+    /// The versions that the ring change under way has to copy.
+    to_copy: Vec<moves::VersionToCopy>,
+    /// The last epoch seen at each node.
+    epochs: BTreeMap<NodeId, Epoch>,
+    /// The last view checked of each node, with the time of the check and the node's epoch then.
+    checked_views: BTreeMap<NodeId, (Time, Option<Epoch>, Vec<MemberBelief>)>,
+}
+
+/// The state of a node before it gets a message whose effect is checked.
+pub(in crate::cluster) enum StateBefore {
+    Election { term: u64, is_from_leader: bool, state: VoterState },
+    DamagedGossip(GossipState),
+}
+
+/// All that gossip can change (view, leader and term), and the number of dropped messages.
+type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
+
+#[doc(hidden)]
+impl Cluster {
+    /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
+    ///
+    /// It changes nothing in the run, but it is slow: use it on small clusters.
+    pub fn watch(&mut self, on: bool) {
+        self.checkers.observer = on.then(|| {
+            let mut observer = Box::<Observer>::default();
+            observer.moves.insert(self.topology.record());
+            for &node in self.nodes.keys() {
+                observer.elections.first_term = observer.elections.first_term.max(self.term_of(node));
+                let confirmations = observer.confirmed.entry(node).or_default();
+                self.versions_at(node).iter().for_each(|(key, version)| confirmations.on_held(key, Some(*version)));
+            }
+            observer
+        });
+        self.checkers.on_faults_changed(&self.simulation);
+    }
+
+    /// Returns the first violation that was found as it happened, with its time.
+    pub fn first_violation(&self) -> Option<&(Time, String)> {
+        self.checkers.violations.0.first()
+    }
+
+    /// Returns true if the observer is on.
+    pub fn is_watched(&self) -> bool {
+        self.checkers.observer.is_some()
+    }
+}
+
+impl Checkers {
+    /// Checks a message that is given to the network.
+    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) {
+        let (Some(observer), Body::Agent(message)) = (&mut self.observer, &envelope.body) else { return };
+        let findings = match message {
+            AgentMessage::Gossip { .. } => observer.check_incarnation(sim, envelope.from),
+            AgentMessage::Election(message) => observer.check_promise(sim, envelope, message),
+            AgentMessage::Fetch | AgentMessage::Topology(_) => None,
+        };
+        self.violations.report(sim, findings.unwrap_or_default());
+    }
+
+    /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
+    pub fn on_too_long(&mut self, sim: &Simulation, envelope: &Envelope) {
+        let (name, bytes, limit) = (envelope.name(), envelope.body.data_bytes(), sim.config.limits.frame_bytes);
+        let what = format!("sends '{name}' with {bytes} bytes of keys and values, but the frame limit is {limit}");
+        self.violations.report(sim, [Finding::new("AV-2", &[envelope.from], what)]);
+    }
+
+    /// Notes a new node. Its id may have belonged to a node that never joined.
+    pub fn on_created(&mut self, node: NodeId) {
+        if let Some(observer) = &mut self.observer {
+            observer.memberships.on_created(node);
+        }
+    }
+
+    /// Checks a node that considers itself elected.
+    pub fn on_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
+        let Some(observer) = &mut self.observer else { return };
+        self.violations.report(sim, observer.elections.on_elected(node, term, &sim.topology.record().voters));
+    }
+
+    /// Checks a topology that `node` knows to be committed.
+    pub fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
+        let (Some(observer), record) = (&mut self.observer, topology.record()) else { return };
+        observer.floor = observer.floor.max(Some(record.cleared_before));
+        let is_new = observer.moves.record(record.epoch) != Some(record);
+        self.violations.report(sim, observer.moves.on_agreed(node, record));
+        if node == OPERATOR {
+            let before = observer.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
+            let former = before.into_iter().flat_map(|before| &before.voters);
+            observer.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
+        }
+        if is_new {
+            self.violations.report(sim, observer.on_stage(sim, &self.acks, topology));
+        }
+    }
+
+    /// Returns the state that [`Checkers::after_message`] needs, if this message is checked.
+    pub fn before_message(
+        &self,
+        sim: &Simulation,
+        node: NodeId,
+        message: &AgentMessage,
+        is_damaged: bool,
+    ) -> Option<StateBefore> {
+        let agent = self.observer.as_ref().and_then(|_| sim.agent(node))?;
+        let AgentMessage::Election(message) = message else {
+            return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(sim, agent)));
+        };
+        let is_from_leader = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
+        Some(StateBefore::Election { term: message.term(), is_from_leader, state: voter_state(agent) })
+    }
+
+    /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
+    pub fn after_message(&mut self, sim: &Simulation, node: NodeId, before: Option<StateBefore>) {
+        let (Some(before), Some(observer)) = (before, &mut self.observer) else { return };
+        let Some(agent) = sim.agent(node) else { return };
+        match before {
+            StateBefore::Election { term, is_from_leader, state } => {
+                self.violations.report(sim, observer.elections.on_message(node, term, &state, &voter_state(agent)));
+                self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
+            }
+            StateBefore::DamagedGossip(state) => {
+                self.violations.report(sim, observer.memberships.on_damaged(node, &state, &gossip_state(sim, agent)));
+            }
+        }
+    }
+
+    /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
+    pub fn after_event(&mut self, sim: &Simulation, node: NodeId, involves_agent: bool) {
+        let Some(observer) = &mut self.observer else { return };
+        self.violations.report(sim, observer.check_epoch(sim, node));
+        if !involves_agent {
+            return;
+        }
+        let electing = sim.electing();
+        if !electing.is_empty() {
+            self.violations.report(sim, check_elected(electing, sim.leaders().count()));
+        }
+        let Some(agent) = sim.agent(node) else { return };
+        let (view, epoch) = (believed(agent, sim.monotonic()), observer.epochs.get(&node).copied());
+        // A view that has not changed is checked again now and then, since the truth changes with time alone.
+        let recent = observer.checked_views.get(&node).filter(|(at, ..)| !sim.has_passed(*at, RECHECK_INTERVAL));
+        if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
+            self.violations.report(sim, observer.check_beliefs(sim, node, &view));
+            observer.checked_views.insert(node, (sim.now, epoch, view));
+        }
+    }
+}
+
+impl Observer {
+    /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
+    fn check_promise(&mut self, sim: &Simulation, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
+        let (from, on_disk) = (sent.from, || sim.promises_on_disk(sent.from));
+        Some(match *message {
+            ElectionMessage::VoteAnswer { term, granted: true } => {
+                self.elections.on_vote(from, sent.to, term, on_disk()?)
+            }
+            ElectionMessage::VoteRequest { term, .. } => self.elections.on_vote(from, from, term, on_disk()?),
+            ElectionMessage::Progress { newest, .. }
+                if self.accepted.get(&from) < Some(&(newest.term, newest.epoch)) =>
+            {
+                let (accepted, on_disk) = ((newest.term, newest.epoch), on_disk()?);
+                self.accepted.insert(from, accepted);
+                Vec::from_iter(self.elections.on_acceptance(from, accepted, on_disk))
+            }
+            ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. } => {
+                Vec::from_iter(self.elections.on_leader(from, term))
+            }
+            _ => return None,
+        })
+    }
+
+    /// MEM-3: checks the incarnation that a node gossips. Returns `None` if it was checked before.
+    fn check_incarnation(&mut self, sim: &Simulation, node: NodeId) -> Option<Vec<Finding>> {
+        let process = sim.process(node)?;
+        let incarnation = process.agent().membership().incarnation();
+        (!self.memberships.has_announced(node, process.started, incarnation)).then(|| {
+            let fallen = self.memberships.on_announced(node, process.started, incarnation);
+            let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
+            fallen.into_iter().chain(self.check_beliefs(sim, node, &[own])).collect()
+        })
+    }
+
+    /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
+    fn check_beliefs(&mut self, sim: &Simulation, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
+        for &MemberBelief { node, incarnation, .. } in view {
+            if incarnation > self.memberships.durable(node) {
+                self.memberships.on_disk(node, sim.incarnation_on_disk(node).unwrap_or_default());
+            }
+        }
+        let adopted = sim.topology_at(owner);
+        let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
+        let (is_well, is_gone) = (|node| sim.is_well(owner, node), |node| sim.is_gone(owner, node));
+        self.memberships.on_view(owner, view, &GroundTruth { is_removed, is_well, is_gone })
+    }
+
+    /// RING-7: checks that a node adopts only committed topologies.
+    fn check_epoch(&mut self, sim: &Simulation, node: NodeId) -> Option<Finding> {
+        let replica = sim.process(node)?.replica();
+        let epoch = replica.topology_epoch();
+        let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
+        let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
+        let what = || format!("has adopted a topology of epoch {} that is not committed", epoch.0);
+        is_wrong.then(|| Finding::new("RING-7", &[node], what()))
+    }
+}
+
+impl Simulation {
+    /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
+    pub(in crate::cluster) fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
+        let is_long_ago = |since| self.has_passed(since, self.belief_bound());
+        let is_well = |node| {
+            let started = self.process(node).map(|process| process.started);
+            started.is_some_and(is_long_ago) && self.is_readable(node) && self.faults.is_healthy(node)
+        };
+        self.network_sound_since().is_some_and(is_long_ago) && is_well(observer) && is_well(node)
+    }
+
+    /// MEM-1: returns true if `node` has been down, without other faults, for long enough that `observer` must know.
+    pub(in crate::cluster) fn is_gone(&self, observer: NodeId, node: NodeId) -> bool {
+        let is_down = self.nodes.get(&node).is_some_and(|host| host.process.is_none());
+        // A node outside the ring gets no gossip.
+        let can_hear = || self.topology.label(observer).is_some() && !self.is_down(observer);
+        is_down && can_hear() && self.is_calm_for(self.belief_bound())
+    }
+
+    /// ELECT-3: returns the voters if they must have a leader by now, else none.
+    ///
+    /// They need time, and a majority: also by each topology that a node has accepted and none knows to be committed.
+    pub(in crate::cluster) fn electing(&self) -> &[NodeId] {
+        if !self.is_calm_for(ELECTION_BOUND) {
+            return &[];
+        }
+        // A node that has lost its log does not know that it votes until it hears so.
+        let knows = |voter: &NodeId| self.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
+        let can_elect =
+            |voters: &[NodeId]| voters.is_empty() || self.missing_of(voters).is_empty() && voters.iter().all(knows);
+        let committed = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
+        let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+        let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
+        // A leader may crash before any node has noted its commit. Then the former voters are needed once more.
+        let mut other_voters = open.flat_map(|open| [&open.topology.record().voters[..], &open.former[..]]);
+        let voters = &self.topology.record().voters;
+        if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
+    }
+
+    /// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
+    fn is_calm_for(&self, bound: Time) -> bool {
+        let config = &self.config;
+        let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
+        let is_sound = self.faults.are_off() && self.running().all(|(node, ..)| self.is_readable(node));
+        let since = self.network_sound_since().filter(|_| is_default && is_sound);
+        since.is_some_and(|since| self.has_passed(since.max(self.faults.last_disruption), bound))
+    }
+
+    pub(in crate::cluster) fn has_passed(&self, since: Time, bound: Time) -> bool {
+        since.plus(bound) <= self.now
+    }
+
+    /// Returns the time in which all views learn of a death, or of a return.
+    pub(in crate::cluster) fn belief_bound(&self) -> Time {
+        let options = AgentOptions::default().membership;
+        options.detection_bound(self.nodes.len()).plus(options.healing_bound(self.nodes.len()))
+    }
+
+    /// Returns the nodes that consider themselves leaders, each with its term.
+    pub(in crate::cluster) fn leaders(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.agents().filter(|(_, agent)| agent.election().is_leader()).map(|(node, _)| (node, self.term_of(node)))
+    }
+
+    /// Returns true if `event`, which is about to be played, may change the state of an agent.
+    pub(in crate::cluster) fn involves_agent(&self, event: &SimEvent) -> bool {
+        match event {
+            SimEvent::Timer { node, .. } => self.agent(*node).is_some_and(|agent| agent.wake_at() <= self.monotonic()),
+            SimEvent::Committed { .. } => true,
+            SimEvent::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
+            _ => false,
+        }
+    }
+}
+
+/// Returns true if `node` was a member once and is none in this topology.
+pub(in crate::cluster) fn is_removed(topology: &Topology, node: NodeId) -> bool {
+    node < topology.record().next_node && topology.label(node).is_none()
+}
+
+/// Returns the view of an agent, ordered by node.
+pub(in crate::cluster) fn believed(agent: &Agent, now: Time) -> Vec<MemberBelief> {
+    let mut view = Vec::with_capacity(agent.adopted().record().members.len() + 1);
+    view.extend(agent.membership().states(now).map(|(node, incarnation, state)| {
+        let (is_dead, is_up) = (state == MemberState::Down, state <= MemberState::Suspect);
+        MemberBelief { node, incarnation, is_dead, is_up }
+    }));
+    view.sort_unstable_by_key(|belief| belief.node);
+    view
+}
+
+pub(in crate::cluster) fn voter_state(agent: &Agent) -> VoterState {
+    let (election, state) = (agent.election(), agent.election().hard_state());
+    let accepted = state.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.epoch()));
+    let promised = VoterPromises { term: state.term, vote: state.vote, accepted };
+    VoterState { promised, leader: (election.leader(), election.is_leader()), committed: election.committed().epoch() }
+}
+
+fn gossip_state(sim: &Simulation, agent: &Agent) -> GossipState {
+    ((agent.view(sim.monotonic()), agent.election().leader(), agent.election().term()), agent.membership().dropped())
+}
+
+/// The time after which an unchanged view is checked again. It is short beside [`Simulation::belief_bound`].
+const RECHECK_INTERVAL: Time = Time(50_000);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! AV-1: an operation succeeds if enough of its replicas were up, reachable and fast enough, whatever else is broken.
+//!
+//! The checker derives what must work from the injected faults, not from what nodes say.
+//!
+//! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
+//! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
+//! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
+//! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
+//! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
+
+use std::collections::BTreeMap;
+
+use crate::api::latency::Latency;
+use crate::api::{DiskFault, Fault};
+use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::{Checkers, Probe, Simulation};
+use crate::node::ClientAnswer;
+use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
+use crate::types::{Epoch, NodeId, Replicas, Time};
+
+impl Checkers {
+    /// Checks the answer to an operation that its coordinator got at the time `started`, when it knew `epoch`.
+    pub fn check_available(
+        &mut self,
+        sim: &Simulation,
+        coordinator: NodeId,
+        answer: &ClientAnswer,
+        (started, epoch): (Time, Epoch),
+    ) {
+        let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
+        let overtaken = observer.overtaken.get(&answer.operation);
+        let is_overtaken =
+            || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
+        let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
+        let half_time = started.plus(Time(sim.config.timeout.0 / 2));
+        let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
+        let was_held_up = || sim.faults.clock_set_back > half_time && was_refused_late();
+        let how = match &answer.outcome {
+            Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
+                return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
+            }
+            Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
+            Ok(Outcome::Indeterminate(_)) => "does not complete",
+            Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
+            Ok(Outcome::Failed(_)) | Err(_) => "refuses",
+        };
+        let impairments = &observer.impairments;
+        let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
+        let able_since = impairments.running_since(sim, coordinator).max(hindered_until);
+        let is_usable = |node: &&NodeId| impairments.usable_since(sim, coordinator, **node, answer) < started;
+        let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= answer.level.need(set.len());
+        if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
+            let kind = if answer.is_write { "write" } else { "read" };
+            let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
+            let what =
+                format!("{how} {operation} that began at {} us, though it could reach enough replicas", started.0);
+            self.violations.report(sim, [Finding::new("AV-1", &[coordinator], what)]);
+        }
+    }
+
+    /// Notes that a fault or a process has begun or ended.
+    pub fn on_faults_changed(&mut self, sim: &Simulation) {
+        let Some(observer) = &mut self.observer else { return };
+        for (node, confirmations) in &mut observer.confirmed {
+            confirmations.age(observer.impairments.running_since(sim, *node), sim.now);
+        }
+        observer.impairments.update(sim);
+    }
+}
+
+/// A reason why something need not work.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Impairment {
+    /// The node is down, paused or slow.
+    Absent(NodeId),
+    /// Its disk is full or fails, or did so since its process started.
+    Disk(NodeId),
+    /// It answers no reads, because it may have lost data.
+    Recovering(NodeId),
+    /// It serves nothing and its ring may be old, because it has lost synced records.
+    RolledBack(NodeId),
+    /// A partition separates the first node from the second.
+    Cut(NodeId, NodeId),
+    /// The network loses or delays so much that retries may not succeed in time.
+    Network,
+    /// Gossip is lost or damaged at random.
+    Gossip,
+}
+
+/// The history of the injected faults.
+#[derive(Debug, Default)]
+pub(super) struct Impairments {
+    /// The last end of each impairment; [`Time::NEVER`] while it lasts.
+    ended: BTreeMap<Impairment, Time>,
+}
+
+impl Impairments {
+    /// Returns the last end of any of `impairments`: 0 if there never was one, [`Time::NEVER`] if one lasts.
+    pub fn ended(&self, impairments: &[Impairment]) -> Time {
+        impairments.iter().filter_map(|impairment| self.ended.get(impairment).copied()).max().unwrap_or_default()
+    }
+
+    /// Returns the time since which `node` has run at full speed on a sound disk.
+    fn running_since(&self, sim: &Simulation, node: NodeId) -> Time {
+        let slow_until = sim.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
+        self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
+    }
+
+    /// Returns the time since which the coordinator of an operation could count on `replica`.
+    fn usable_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
+        let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
+        let reachable = self.running_since(sim, replica).max(self.ended(&cuts));
+        if answer.outcome.is_err() {
+            let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
+            return reachable.max(gossip).max(self.running_since(sim, coordinator)).plus(sim.belief_bound());
+        }
+        // A delete reads first, which may use up its time.
+        let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
+        let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
+        reachable.max(recovered).max(self.ended(&[Impairment::RolledBack(replica)]))
+    }
+
+    fn update(&mut self, sim: &Simulation) {
+        let network = &sim.network;
+        let mut lasting: Vec<Impairment> = network.cuts.iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
+        let mut add_if = |is_on: bool, impairment| lasting.extend(is_on.then_some(impairment));
+        add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
+        add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
+        for (&node, host) in sim.nodes.iter() {
+            let disk = Impairment::Disk(node);
+            add_if(host.process.is_none(), Impairment::Absent(node));
+            add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
+            add_if(sim.has_lost_vote(node), Impairment::RolledBack(node));
+            add_if(sim.is_recovering(node), Impairment::Recovering(node));
+            for fault in sim.faults_of(node) {
+                let breaks_disk =
+                    matches!(fault, Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. });
+                let impairs = matches!(fault, Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. });
+                add_if(impairs, if breaks_disk { disk } else { Impairment::Absent(node) });
+            }
+        }
+        self.ended.values_mut().for_each(|ended| *ended = sim.now.min(*ended));
+        self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
+    }
+}
+
+/// Returns true if a message takes at most 5 ms on average, without a heavy tail.
+fn is_fast(latency: &Latency) -> bool {
+    match latency {
+        Latency::Constant { ms } | Latency::Uniform { to: ms, .. } => *ms <= 5.0,
+        Latency::Exponential { rate } => *rate >= 0.2,
+        other => *other == Latency::NETWORK,
+    }
+}
+
+/// Operations must still succeed if this share of messages is lost. They try twenty times in their second.
+const MAX_LOSS: f64 = 0.1;

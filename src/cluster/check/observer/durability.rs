@@ -1,0 +1,223 @@
+//! KV-2 for each replica: it holds what it confirms, and keeps that through every fault that its sync policy covers.
+//!
+//! The checker reads confirmations off the messages, and computes from the injected faults which of them may be lost:
+//!
+//! | fault | may take |
+//! |---|---|
+//! | a killed process | nothing |
+//! | a power loss | under `always` nothing; under `interval` the last 100 ms; under `never` all since the last `done` |
+//! | a damaged disk | everything |
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::availability::Impairment;
+use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::{Checkers, Probe, Simulation};
+use crate::protocol::envelope::{Body, Envelope, RequestId};
+use crate::protocol::message::{Refusal, Reply};
+use crate::storage::log::SyncPolicy;
+use crate::types::{Epoch, Key, Level, NodeId, Time, Version};
+
+/// The versions that one node has held and confirmed.
+#[derive(Debug, Default)]
+pub(super) struct Confirmations {
+    /// Versions that it was sent and has not answered yet, with the sender and the request.
+    pub unanswered: Vec<((NodeId, RequestId), Key, Confirmation)>,
+    keys: BTreeMap<Key, KeyConfirmations>,
+    /// Under `interval`: confirmations that need not be synced yet, the oldest first.
+    unsynced: VecDeque<(Time, Key, Confirmation)>,
+    /// True from a power loss until the node has recovered its data.
+    has_lost_power: bool,
+    was_damaged: bool,
+}
+
+/// A version, and the epoch at which the node took it.
+type Confirmation = (Version, Epoch);
+
+#[derive(Debug, Default)]
+struct KeyConfirmations {
+    /// The newest version that the node has ever held, or that one of its floors covered.
+    ever: Option<Version>,
+    /// The newest that it must hold now.
+    due: Option<Confirmation>,
+    /// The newest that must survive a power loss.
+    synced: Option<Confirmation>,
+}
+
+impl Confirmations {
+    /// Notes that the node holds a version.
+    pub fn on_held(&mut self, key: &Key, version: Option<Version>) {
+        let known = self.keys.entry(key.clone()).or_default();
+        known.ever = known.ever.max(version);
+    }
+
+    /// Counts as synced every confirmation that has waited for a whole interval while the node was running.
+    pub fn age(&mut self, running_since: Time, now: Time) {
+        let is_synced = |at: Time| running_since.max(at).plus(SYNCED_WITHIN) <= now;
+        while let Some((_, key, confirmation)) = self.unsynced.pop_front_if(|(at, ..)| is_synced(*at)) {
+            let known = self.keys.entry(key).or_default();
+            known.synced = known.synced.max(Some(confirmation));
+        }
+    }
+
+    fn confirm(&mut self, key: &Key, confirmation: Confirmation, sim: &Simulation) {
+        let known = self.keys.entry(key.clone()).or_default();
+        known.due = known.due.max(Some(confirmation));
+        match sim.config.sync {
+            SyncPolicy::Always => known.synced = known.due,
+            SyncPolicy::Interval => self.unsynced.push_back((sim.now, key.clone(), confirmation)),
+            SyncPolicy::Never => {}
+        }
+    }
+}
+
+impl Checkers {
+    fn confirmations(&mut self, node: NodeId) -> Option<&mut Confirmations> {
+        Some(self.observer.as_mut()?.confirmed.entry(node).or_default())
+    }
+
+    /// Returns true if `node` has ever held this version of `key`, or a newer one.
+    pub(super) fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let known = self.observer.as_ref().and_then(|observer| observer.confirmed.get(&node)?.keys.get(key));
+        known.is_some_and(|known| known.ever >= Some(version))
+    }
+
+    /// Checks a message that leaves a node, also one to itself: the node holds the versions that it confirms.
+    pub fn on_reply(&mut self, sim: &Simulation, envelope: &Envelope) {
+        let Body::Answer(reply) = &envelope.body else { return };
+        let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply else { return };
+        let (node, request) = (envelope.from, (envelope.to, envelope.request_id));
+        while let Some(observer) = &mut self.observer {
+            let confirmations = observer.confirmed.entry(node).or_default();
+            if matches!(reply, Ok(Reply::Done)) {
+                confirmations.has_lost_power &= sim.sound_replica(node).is_none();
+                return confirmations.keys.values_mut().for_each(|known| known.synced = known.due);
+            }
+            let Some(index) = confirmations.unanswered.iter().position(|(id, ..)| *id == request) else { return };
+            let (_, key, confirmation @ (version, _)) = confirmations.unanswered.swap_remove(index);
+            if reply.is_ok() {
+                confirmations.confirm(&key, confirmation, sim);
+                if self.lacks(sim, node, &key, confirmation) {
+                    let what = format!("confirms {version} of {}, but does not hold it", shown(&key));
+                    self.violations.report(sim, [Finding::new("KV-2", &[node], what)]);
+                }
+            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
+                confirmations.on_held(&key, Some(version));
+                if let RequestId::Task { operation, .. } = envelope.request_id {
+                    observer.overtaken.entry(operation).or_default().insert(version, sim.now);
+                }
+            }
+        }
+    }
+
+    /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to another node.
+    fn lacks(&self, sim: &Simulation, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
+        let held = sim.version_at(node, key);
+        let Some(observer) = self.observer.as_ref().filter(|_| held < Some(version)) else { return false };
+        let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, sim.latest_clock()));
+        let cleared_there = sim.topology_at(node).map(|topology| topology.record().cleared_before);
+        let is_cleared = Some(version) <= cleared_there || version <= sim.topology.record().cleared_before;
+        let is_gone = held.is_none() && is_deleted || is_cleared;
+        !is_gone && observer.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
+    }
+
+    /// Notes that the power of a node has failed.
+    pub fn on_power_loss(&mut self, node: NodeId) {
+        let Some(confirmations) = self.confirmations(node) else { return };
+        confirmations.has_lost_power = true;
+        confirmations.unsynced.clear();
+        confirmations.keys.values_mut().for_each(|known| known.due = known.synced);
+    }
+
+    /// Notes that the disk of a node without power was damaged.
+    pub fn on_damage(&mut self, node: NodeId) {
+        let Some(confirmations) = self.confirmations(node) else { return };
+        confirmations.was_damaged = true;
+        confirmations.keys.values_mut().for_each(|known| (known.due, known.synced) = (None, None));
+    }
+
+    /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault may take.
+    pub fn on_restart(&mut self, sim: &Simulation, node: NodeId, found_damage: bool) {
+        let Some(confirmations) = self.confirmations(node) else { return };
+        confirmations.unanswered.clear();
+        let may_have_lost = confirmations.has_lost_power && sim.config.sync != SyncPolicy::Always;
+        let has_lost_data = sim.has_lost_vote(node) || sim.is_recovering(node) && !may_have_lost;
+        if !confirmations.was_damaged && (found_damage || has_lost_data) {
+            let what = "finds its log damaged, but no fault has damaged it";
+            self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
+        }
+        self.violations.report(sim, self.losses_of(sim, node));
+    }
+
+    /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do that.
+    pub fn on_rollback_noticed(&mut self, sim: &Simulation, node: NodeId) {
+        self.on_faults_changed(sim);
+        self.hit(Probe::RollbackNoticed, 1);
+        if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
+            let what = "is told that its log was rolled back, but no fault has done that";
+            self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
+        }
+    }
+
+    /// Returns the losses of a running node that no injected fault explains.
+    pub fn losses_of(&self, sim: &Simulation, node: NodeId) -> Vec<Finding> {
+        let (Some(observer), Some(store)) = (&self.observer, sim.store(node)) else { return Vec::new() };
+        let has_stopped =
+            store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER;
+        let stopped = || Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault");
+        let keys = observer.confirmed.get(&node).into_iter().flat_map(|confirmations| &confirmations.keys);
+        let lost = keys.filter_map(|(key, known)| {
+            let (version, _) = known.due.filter(|due| self.lacks(sim, node, key, *due))?;
+            let what = format!("confirmed {version} of {}, but has lost it, and no fault explains that", shown(key));
+            Some(Finding::new("KV-2", &[node], what))
+        });
+        has_stopped.then(stopped).into_iter().chain(lost).collect()
+    }
+
+    /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write that a majority
+    /// confirmed, unless another replica lost that too.
+    pub fn on_restored(&mut self, sim: &Simulation, node: NodeId) {
+        self.on_faults_changed(sim);
+        self.hit(Probe::Restored, 1);
+        let (Some(observer), Some(process)) = (&self.observer, sim.process(node)) else { return };
+        let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
+            let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
+            let owners = sim.topology.replicas(key.token());
+            let keeps = |other: &NodeId| *other == node || !self.acks.may_have_lost(sim, *other, key, write.version);
+            self.lacks(sim, node, key, (write.version, epoch))
+                && owners.len() > 1
+                && owners.as_slice().iter().all(keeps)
+                && observer.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
+        });
+        let what = |key| format!("counts as restored, but lacks the last acknowledged write of {}", shown(key));
+        self.violations.report(sim, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
+    }
+
+    /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
+    /// version of each key on the other nodes.
+    pub fn on_forced_removal(&mut self, sim: &Simulation, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
+        let mut live = self.acks.live(sim.latest_clock()).filter(|_| self.observer.is_some());
+        let missing = live.find(|(key, write)| {
+            let explains = |&node: &NodeId| {
+                (dead.contains(&node) || sim.sound_replica(node).is_none()) && self.has_held(node, key, write.version)
+                    || self.acks.may_have_lost(sim, node, key, write.version)
+            };
+            held.get(*key).copied() < self.acks.due(key) && !sim.labels.keys().any(explains)
+        });
+        let what = |key| format!("never had the last write of {}, and no other node has it now", shown(key));
+        self.violations.report(sim, missing.map(|(key, _)| Finding::new("KV-1", dead, what(key))));
+    }
+
+    /// HINT-1: checks that the target of a hint that counts as delivered has had its version.
+    pub fn on_hint_delivered(&mut self, sim: &Simulation, keeper: NodeId, hint: (NodeId, Key, Version)) {
+        self.hit(Probe::HintDelivered, 1);
+        let (target, key, version) = hint;
+        if !self.has_held(target, &key, version) {
+            let what = format!("a hint for {} counts as delivered, but the replica never had it", shown(&key));
+            self.violations.report(sim, [Finding::new("HINT-1", &[keeper, target], what)]);
+        }
+    }
+}
+
+/// The 100 ms that `--sync interval` promises, and time for a commit that is under way.
+const SYNCED_WITHIN: Time = Time(110_000);

@@ -1,0 +1,461 @@
+//! Each check of the observer gets a planted fault that it must find.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::api::RequestOptions;
+use crate::cluster::check::ack_history::UnsyncedLoss;
+use crate::cluster::check::rules::QuorumClaim;
+use crate::cluster::{Backing, ClusterConfig, OperationId, Trap, TrapEffect};
+use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
+use crate::protocol::envelope::{RequestId, RunId};
+use crate::protocol::message::Request;
+use crate::ring::topology::Stage;
+use crate::storage::disk::Disk;
+use crate::storage::log::SyncPolicy;
+use crate::types::{Key, Level, TokenRange};
+
+const A: NodeId = NodeId(1);
+const B: NodeId = NodeId(2);
+
+fn cluster() -> Cluster {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { copies: 2, vnodes: 16, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.watch(true);
+    cluster.add_node("a", 1.0).unwrap();
+    cluster.add_node("b", 1.0).unwrap();
+    let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+    for key in 0..20 {
+        cluster.put(key.to_string().as_bytes(), b"value", &all).unwrap();
+    }
+    // It takes copies that the others drop.
+    cluster.add_node("c", 1.0).unwrap();
+    cluster.advance(Time(30_000_000));
+    assert_eq!(cluster.check().violations, Vec::<String>::new());
+    cluster
+}
+
+/// The invariants that the observer, and nobody else, has found violated.
+fn caught(cluster: &Cluster) -> Vec<&str> {
+    cluster.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
+}
+
+fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
+    let body = Body::Agent(AgentMessage::Election(message));
+    cluster.checkers.on_send(
+        &cluster.simulation,
+        &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
+    );
+}
+
+/// Has the observer check a view of node A.
+fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
+    let findings = cluster.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.simulation, A, view);
+    cluster.checkers.violations.report(&cluster.simulation, findings);
+}
+
+#[test]
+fn a_quiet_cluster_is_checked_and_sound() {
+    let cluster = cluster();
+    let watch = cluster.checkers.observer.as_ref().unwrap();
+    assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
+    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.electing().is_empty());
+}
+
+#[test]
+fn a_vote_that_no_disk_holds() {
+    let mut cluster = cluster();
+    sent(&mut cluster, A, ElectionMessage::VoteAnswer { term: 99, granted: true });
+    assert_eq!(caught(&cluster), ["ELECT-1"]);
+    sent(&mut cluster, A, ElectionMessage::VoteAnswer { term: 99, granted: false });
+    assert_eq!(caught(&cluster), ["ELECT-1"], "a refusal promises nothing");
+}
+
+#[test]
+fn a_topology_that_no_disk_has_accepted() {
+    let mut cluster = cluster();
+    let newest = crate::protocol::election::TopologyOrder { term: 99, epoch: Epoch(99) };
+    sent(&mut cluster, A, ElectionMessage::Progress { term: 99, newest });
+    assert_eq!(caught(&cluster), ["ELECT-1"]);
+}
+
+#[test]
+fn two_leaders_and_one_of_a_minority() {
+    let mut cluster = cluster();
+    for leader in [A, B] {
+        sent(&mut cluster, leader, ElectionMessage::Heartbeat { term: 99, committed: None });
+    }
+    assert_eq!(caught(&cluster), ["ELECT-1"]);
+    cluster.checkers.on_elected(&cluster.simulation, A, 100);
+    assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1"]);
+}
+
+#[test]
+fn a_stale_message_that_changes_something() {
+    let mut cluster = cluster();
+    let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
+    let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
+    let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
+    let body = Body::Agent(AgentMessage::Election(newer));
+    let envelope =
+        Envelope { from: A, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body };
+    cluster.with_node(B, |node, now| node.receive(now, envelope));
+    cluster.checkers.after_message(&cluster.simulation, B, before);
+    assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
+    assert_eq!(cluster.probes()[&Probe::StaleLeader], 1);
+}
+
+#[test]
+fn damaged_gossip_that_is_not_dropped() {
+    let mut cluster = cluster();
+    let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
+    let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
+    cluster.checkers.after_message(&cluster.simulation, B, before);
+    assert_eq!(caught(&cluster), ["MEM-5"]);
+    cluster.arrive(
+        Envelope {
+            from: A,
+            run: RunId(0),
+            log: None,
+            future: None,
+            to: B,
+            request_id: RequestId::Agent,
+            body: Body::Agent(gossip),
+        },
+        true,
+        0,
+    );
+    assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
+}
+
+#[test]
+fn beliefs_that_nothing_bears_out() {
+    let mut cluster = cluster();
+    let believed = |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
+    believe(&mut cluster, &[believed(99, false)]);
+    assert_eq!(caught(&cluster), ["MEM-3"]);
+    believe(&mut cluster, &[believed(1, true)]);
+    assert_eq!(caught(&cluster), ["MEM-3", "MEM-2"]);
+    cluster.remove_node("b", false).unwrap();
+    believe(&mut cluster, &[believed(1, false)]);
+    assert_eq!(caught(&cluster), ["MEM-3", "MEM-2", "MEM-4"]);
+}
+
+#[test]
+fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
+    let mut cluster = cluster();
+    assert!(!cluster.electing().is_empty(), "it is calm");
+    let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
+    cluster.kill("b").unwrap();
+    believe(&mut cluster, &alive);
+    assert!(cluster.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
+    cluster.advance(Time(30_000_000));
+    believe(&mut cluster, &alive);
+    assert_eq!(caught(&cluster), ["MEM-1"]);
+}
+
+#[test]
+fn who_is_out_of_the_ring_is_told_of_no_deaths() {
+    let mut cluster = cluster();
+    cluster.kill("b").unwrap();
+    cluster.advance(Time(30_000_000));
+    assert!(cluster.is_gone(A, B));
+    let mut record = cluster.topology.record().clone();
+    record.members.retain(|member| member.id != A);
+    cluster.simulation.topology = Arc::new(Topology::new(record));
+    assert!(!cluster.is_gone(A, B));
+}
+
+#[test]
+fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
+    let mut cluster = cluster();
+    let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
+    let keys =
+        cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
+    let (key, version) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
+    let copy =
+        QuorumClaim { node: NodeId(9), key: &key, version, epoch: cluster.topology.epoch(), level: Level::Quorum };
+    let check = |cluster: &Cluster| {
+        let mut observer = Observer::default();
+        observer.moves.insert(cluster.topology.record());
+        observer.check_dropped(cluster, &cluster.checkers.acks, copy, |_| None).map(|finding| finding.invariant)
+    };
+    assert_eq!(check(&cluster), None, "confirmed, though on no disk yet");
+    let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
+    replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
+    let loss = UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2, was_only_replica: false };
+    cluster.checkers.acks.on_power_loss(key.clone(), loss);
+    assert_eq!(check(&cluster), None, "what a power loss took it had had");
+}
+
+#[test]
+fn a_copying_that_left_something_behind() {
+    let mut cluster = cluster();
+    cluster.start_add_node("d", 1.0).unwrap();
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != "copying") {
+        assert!(cluster.step());
+    }
+    // As if it were over, for an observer who has seen nothing of it.
+    let mut record = cluster.topology.record().clone();
+    record.epoch = record.epoch.next();
+    record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record));
+    assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
+}
+
+#[test]
+fn who_dies_with_its_copies_on_its_disk_has_them() {
+    let mut cluster = cluster();
+    cluster.start_add_node("d", 1.0).unwrap();
+    let mut to_copy = Vec::new();
+    while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
+        to_copy.clone_from(&cluster.checkers.observer.as_ref().unwrap().to_copy);
+        assert!(cluster.step());
+    }
+    let topology = Arc::clone(&cluster.topology);
+    let again = |cluster: &mut Cluster| {
+        let observer = cluster.checkers.observer.as_mut().unwrap();
+        observer.to_copy.clone_from(&to_copy);
+        let findings = observer.on_stage(&cluster.simulation, &cluster.checkers.acks, &topology);
+        cluster.checkers.violations.report(&cluster.simulation, findings);
+        caught(cluster).len()
+    };
+    cluster.power_loss("d").unwrap();
+    assert_eq!(again(&mut cluster), 0);
+    cluster.simulation.dir.disk_of("d").remove_dir_all("d").unwrap();
+    assert!(again(&mut cluster) > 0);
+}
+
+#[test]
+fn topologies_that_do_not_follow() {
+    let mut cluster = cluster();
+    let mut record = cluster.topology.record().clone();
+    record.members.pop();
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
+    record.epoch = record.epoch.next();
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
+    assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
+    record.epoch = record.epoch.next();
+    let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
+    cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.now, &fence).unwrap();
+    cluster.checkers.after_event(&cluster.simulation, B, false);
+    assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
+}
+
+#[test]
+fn a_write_that_is_acknowledged_and_nowhere() {
+    let mut cluster = cluster();
+    cluster.start_add_node("d", 1.0).unwrap();
+    while cluster.topology.stage().is_none() {
+        cluster.step();
+    }
+    let id = cluster.start_put(b"7", b"again", &RequestOptions::default()).unwrap();
+    while cluster.take_answer(id).is_none() {
+        cluster.step();
+        for node in cluster.nodes.values() {
+            let store = node.process.as_ref().unwrap().replica().store();
+            store.discard(store.epoch(), &[TokenRange::ALL]).unwrap();
+        }
+    }
+    assert!(caught(&cluster).contains(&"MOVE-1"), "{:?}", caught(&cluster));
+}
+
+#[test]
+fn a_copy_that_is_dropped_before_its_receivers_have_it() {
+    let mut cluster = cluster();
+    let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
+    cluster.checkers.before_request(&cluster.simulation, A, &discard);
+    assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
+    let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
+    replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    replica.commit(Durability::Synced).unwrap();
+    cluster.checkers.before_request(&cluster.simulation, A, &discard);
+    assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
+}
+
+#[test]
+fn a_read_that_finds_less_than_a_majority_has_is_found() {
+    let mut cluster = cluster();
+    let key = Key::new(&b"3"[..]).unwrap();
+    let ask = |cluster: &mut Cluster, found| {
+        cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+        cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
+    };
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    ask(&mut cluster, Some(held));
+    assert_eq!(caught(&cluster), Vec::<&str>::new());
+    ask(&mut cluster, Some(Version { time: Time(held.time.0 - 1), ..held }));
+    ask(&mut cluster, None);
+    assert_eq!(caught(&cluster), ["KV-3", "KV-3"]);
+    cluster.delete(b"3", &RequestOptions::default()).unwrap();
+    ask(&mut cluster, None);
+    assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
+    // A read that begins after a deletion and ends after the next put may have come between them.
+    cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+    cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
+    cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, None);
+    assert_eq!(caught(&cluster).len(), 2);
+}
+
+#[test]
+fn a_version_that_falls_is_found() {
+    let mut cluster = cluster();
+    let key = Key::new(&b"3"[..]).unwrap();
+    let epoch = cluster.topology.epoch();
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    let entry = crate::types::Entry { value: None, version: held, expires: None };
+    let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
+    let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
+    let envelope = Envelope {
+        from: A,
+        run: RunId(0),
+        log: None,
+        future: None,
+        to: node,
+        request_id: RequestId::Agent,
+        body: Body::Request(request),
+    };
+    let incoming = cluster.checkers.before_merge(&cluster.simulation, &envelope);
+    assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
+    cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
+    cluster.checkers.after_merge(&cluster.simulation, node, (A, RequestId::Agent), incoming);
+    assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
+}
+
+#[test]
+fn a_delete_whose_tombstone_is_collected_before_its_answer_is_durable() {
+    let mut cluster = cluster();
+    let id = cluster.start_delete(b"3", &RequestOptions::default()).unwrap();
+    let key = Key::new(&b"3"[..]).unwrap();
+    // Every replica has it, and a floor above it, when the coordinator hears of the second.
+    while cluster
+        .checkers
+        .acks
+        .get(&key)
+        .is_some_and(|account| account.acked.as_ref().is_some_and(|told| !told.is_tombstone))
+    {
+        for node in cluster.nodes.values() {
+            let store = node.process.as_ref().unwrap().replica().store();
+            let held = store.version(store.epoch(), &key).unwrap().found;
+            if store.peek(&key).unwrap().is_some_and(|entry| entry.value.is_none()) {
+                store.raise_floor(store.epoch(), &[TokenRange::ALL], held.unwrap()).unwrap();
+                store.sync().unwrap();
+            }
+        }
+        assert!(cluster.step());
+    }
+    assert!(cluster.take_answer(id).is_some());
+    assert_eq!(caught(&cluster), Vec::<&str>::new());
+}
+
+/// A topology under way needs a majority of its own voters too: those that accepted it can elect nobody without.
+#[test]
+fn an_election_waits_for_the_voters_to_be() {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.watch(true);
+    cluster.await_leader().unwrap();
+    let leader = cluster.ready_leader().unwrap();
+    let label = cluster.label(leader);
+    cluster.start_remove_node(&label, false).unwrap();
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != "retiring") {
+        assert!(cluster.step());
+    }
+    let others = cluster.nodes.keys().copied().filter(|node| *node != leader).collect::<Vec<_>>();
+    for node in &others[..2] {
+        cluster.kill(&cluster.label(*node)).unwrap();
+    }
+    cluster.advance(Time(3 * ELECTION_BOUND.0));
+    assert!(cluster.missing_voters().is_empty(), "three of five are up");
+    assert_eq!(caught(&cluster), [""; 0]);
+    cluster.restart(&cluster.label(others[0])).unwrap();
+    cluster.advance(Time(3 * ELECTION_BOUND.0));
+    assert!(cluster.ready_leader().is_some() && cluster.ring_change().is_none());
+}
+
+/// Of a key whose tombstone every owner has, a power loss may leave nothing.
+#[test]
+fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
+    let config = ClusterConfig { nodes: 2, sync: SyncPolicy::Always, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    cluster.watch(true);
+    let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+    cluster.put(b"a", b"1", &all).unwrap();
+    cluster.delete(b"a", &all).unwrap();
+    cluster.repair().unwrap();
+    cluster.advance(Time(5_000_000));
+    let key = |name: &[u8]| Key::new(name).unwrap();
+    let deleted = cluster.checkers.acks.get(&key(b"a")).unwrap().acked.clone().unwrap();
+    assert!(
+        cluster
+            .nodes
+            .get(&A)
+            .unwrap()
+            .process
+            .as_ref()
+            .unwrap()
+            .replica()
+            .knows_deleted(&key(b"a"), deleted.version)
+            .is_some()
+    );
+    cluster.checkers.on_restart(&cluster.simulation, A, false);
+    assert_eq!(caught(&cluster), [""; 0]);
+    cluster.put(b"b", b"1", &all).unwrap();
+    cluster.process(A).unwrap().replica().store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    cluster.checkers.on_restart(&cluster.simulation, A, false);
+    assert_eq!(caught(&cluster), ["KV-2"]);
+}
+
+#[test]
+fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
+    let mut cluster = cluster();
+    let (key, now) = (Key::new(&b"0"[..]).unwrap(), cluster.time_at(A));
+    let request = ClientRequest { key, op: ClientOp::Get, level: Level::Three, deadline: Time::NEVER };
+    let (node, mut outputs) = (&mut cluster.simulation.process_mut(A).unwrap().node, Vec::new());
+    node.request(&now, OperationId(99), request);
+    node.swap_outputs(&mut outputs);
+    let Some(NodeOutput::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
+    (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.topology.epoch());
+    ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
+    let written = cluster.checkers.acks.due(&answer.key).unwrap();
+    cluster.checkers.on_returned(&cluster.simulation, A, &answer, written);
+    assert_eq!(caught(&cluster), [""; 0]);
+    cluster.checkers.on_returned(&cluster.simulation, A, &answer, Version::MAX);
+    assert_eq!(caught(&cluster), ["KV-5"]);
+}
+
+#[test]
+fn a_log_that_stops_without_a_fault() {
+    let mut cluster = cluster();
+    cluster.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
+    assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, but its disk had no fault"]);
+}
+
+#[test]
+fn a_dead_node_excuses_no_loss_of_what_it_never_had() {
+    let mut cluster = cluster();
+    cluster.checkers.on_forced_removal(&cluster.simulation, &[A], &BTreeMap::new());
+    assert_eq!(caught(&cluster), [""; 0], "it once had every key");
+    cluster.checkers.on_forced_removal(&cluster.simulation, &[NodeId(3)], &BTreeMap::new());
+    assert_eq!(caught(&cluster), ["KV-1"]);
+}
+
+/// The joining node confirms a put after the client's answer, and that arrives after its join has aborted.
+#[test]
+fn aborted_joiner_is_no_holder() {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.start_add_node("joiner", 1.0).unwrap();
+    while cluster.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
+        assert!(cluster.step());
+    }
+    let effect = TrapEffect::Delay(Time(900_000));
+    cluster.set_trap(Trap { node: "joiner".to_owned(), message: "stored", nth: 1, effect }).unwrap();
+    cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
+    cluster.advance(Time(2_000));
+    cluster.kill("joiner").unwrap();
+    cluster.advance(Time(3_000_000));
+    let write = cluster.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
+    assert!(cluster.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
+}

@@ -1,0 +1,138 @@
+//! Probes: counters of rare situations, kept while the observer is on.
+//!
+//! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
+//! and Antithesis' "sometimes" assertions ask the same of a simulation.
+//!
+//! Caveat: they count only what a run of the cluster shows. The tests of [`storage`](crate::storage) try a crash at each
+//! step of the disk.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::{Checkers, Cluster, NodeId, Simulation};
+use crate::protocol::hints::HintOutcome;
+use crate::protocol::message::Refusal;
+use crate::ring::topology::Stage;
+use crate::types::{Version, named_enum};
+
+named_enum! {
+    /// A situation that the simulation has to reach.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum Probe {
+        /// A start found an incomplete last record, and cut it.
+        TornTail = "torn tail recovered",
+        /// A read brought a replica up to date.
+        ReadRepair = "read that repaired",
+        /// The replicas that a read asked held three versions or more.
+        ThreeVersions = "three versions met",
+        /// A hint was kept for so long that it was dropped.
+        HintExpired = "hint expired",
+        /// A merge of segments left a tombstone out.
+        TombstoneCollected = "tombstone collected",
+        /// A replica refused a version that is at or below its floor.
+        BelowFloor = "version refused by a floor",
+        /// A node died while a ring change was fencing.
+        CrashAtFencing = "crash while fencing",
+        /// A node died while a ring change was copying.
+        CrashAtCopying = "crash while copying",
+        /// A node died while reads asked both rings.
+        CrashAtReading = "crash while reading both",
+        /// A node died while a ring change was retiring the old owners.
+        CrashAtRetiring = "crash while retiring",
+        /// A node died while it was recovering data lost in a power loss.
+        CrashInRecovery = "crash during recovery",
+        /// A node died while it waited for a sync of its log.
+        CrashBeforeSync = "crash before a sync",
+        /// A recovering node refused a read.
+        KeptOutOfReads = "recovering node kept out of reads",
+        /// A node learned from another that its log had lost synced records.
+        RollbackNoticed = "rolled-back log noticed",
+        /// A node got a message from the leader of an earlier term.
+        StaleLeader = "stale leader refused",
+        /// A suspected node proved to be up.
+        SuspicionRefuted = "suspicion refuted",
+        /// A log became read-only.
+        DiskFull = "disk full",
+        /// A log stopped.
+        SyncFailed = "sync failed",
+        /// A write was acknowledged by no more replicas than it needed.
+        ExactQuorum = "write at exactly W",
+        /// A read at ONE missed an acknowledged write.
+        StaleAtOne = "stale read at ONE",
+        /// A write was lost because clocks were wrong.
+        LostToSkew = "write lost to skew",
+        /// An operation succeeded while a fault was on.
+        ServedDespiteFaults = "success despite faults",
+        /// A hint reached its replica.
+        HintDelivered = "hint delivered",
+        /// A hint was dropped because its node kept as many as it may.
+        NoRoomForHint = "no room for a hint",
+        /// A node that had lost data answered reads again.
+        Restored = "node restored",
+        /// A transfer needed more than one page.
+        SecondPage = "second page",
+        /// A read found a value that had expired.
+        ExpiredValue = "expired value read",
+        /// A node coordinated an operation on a key of which it is no replica.
+        ForeignCoordinator = "coordinator without a copy",
+        /// The voters agreed to clear all data.
+        Cleared = "data cleared",
+        /// A [trap](crate::cluster::Trap) killed a node.
+        CrashAtMessage = "crash at a chosen message",
+        /// A trap lost a message.
+        ChosenMessageLost = "chosen message lost",
+        /// A quorum recovered while the other nodes stayed out.
+        QuorumAlone = "quorum recovered alone",
+        /// Every log was damaged at once, and no key was lost.
+        AllLogsDamaged = "all logs damaged",
+    }
+}
+
+#[doc(hidden)]
+impl Cluster {
+    /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
+    /// are left out.
+    pub fn probes(&self) -> BTreeMap<Probe, u64> {
+        let Some(observer) = &self.checkers.observer else { return BTreeMap::new() };
+        let counted = [
+            (Probe::ReadRepair, self.clients.metrics.read_repairs),
+            (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
+            (Probe::Cleared, u64::from(self.topology.record().cleared_before > Version::ZERO)),
+            (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
+            (Probe::StaleAtOne, self.checkers.values.stale),
+        ];
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
+    }
+}
+
+impl Checkers {
+    pub fn hit(&mut self, probe: Probe, count: u64) {
+        if let Some(observer) = self.observer.as_mut().filter(|_| count > 0) {
+            *observer.probes.entry(probe).or_default() += count;
+        }
+    }
+
+    /// Counts the situation in which the process of `node` is about to die.
+    pub fn probe_crash(&mut self, sim: &Simulation, node: NodeId) {
+        let Some(process) = sim.process(node) else { return };
+        self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
+        match sim.topology.stage() {
+            Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),
+            Some(Stage::Copying) => self.hit(Probe::CrashAtCopying, 1),
+            Some(Stage::ReadBoth) => self.hit(Probe::CrashAtReading, 1),
+            Some(Stage::Retiring) => self.hit(Probe::CrashAtRetiring, 1),
+            None => {}
+        }
+    }
+
+    /// Counts the refusal of a request by a replica.
+    pub fn probe_refusal(&mut self, refusal: &Refusal) {
+        self.hit(Probe::BelowFloor, u64::from(matches!(refusal, Refusal::BelowFloor { .. })));
+        self.hit(Probe::KeptOutOfReads, u64::from(matches!(refusal, Refusal::Recovering)));
+    }
+
+    /// Counts a commit that did not reach the disk.
+    pub fn probe_failed_log(&mut self, refusal: &Refusal) {
+        self.hit(if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed }, 1);
+    }
+}

@@ -1,0 +1,200 @@
+//! Reads the trace for people: the `events`, `step` and `explain` commands.
+//!
+//! An event is shown as a sentence. It begins with the node, goes on with the kind, which is one word, and ends with
+//! the details: `node3  suspect  node1 phi 8.1`.
+
+use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::cluster::change::{REPAIRED, TAKEN_OVER};
+use crate::cluster::event::NO_OPERATION;
+use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::{Cluster, NodeId, OperationId};
+use crate::types::Time;
+
+/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
+const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
+
+/// Every kind of event with its meaning, those of the control plane first.
+pub const EVENT_KINDS: [(&str, &str); 32] = [
+    ("meet", "learns of a new member"),
+    ("suspect", "suspects a member: its phi has reached 8, or another node suspects it"),
+    ("refuted", "learns that a suspected member is alive"),
+    ("dead", "declares a member dead: it was suspected and stayed silent"),
+    ("return", "learns that a member declared dead is up again"),
+    ("raise", "learns that it is suspected, and raises its incarnation to refute that"),
+    ("left", "learns that a member is leaving"),
+    ("removed", "learns that a node was permanently removed"),
+    ("elect", "is elected leader for a term"),
+    ("depose", "steps down: there is a new leader, or no majority answers"),
+    ("stage", "is the first to learn that a stage of a ring change is committed"),
+    ("change", "finishes or takes over a ring change or a background task, or is appointed as a voter"),
+    ("open", "recovers from its log when the cluster is opened"),
+    ("add", "is created, with the given number of tokens"),
+    ("remove", "begins to leave the ring"),
+    ("stop", "has left the ring and stops"),
+    ("kill", "is killed, or loses power"),
+    ("restart", "restarts, after reading the given number of log records"),
+    ("fault", "gets a fault (some faults affect all nodes)"),
+    ("heal", "has a fault cleared (some faults affect all nodes)"),
+    ("start", "coordinates an operation"),
+    ("answer", "answers the client"),
+    ("replan", "replans an operation for a newer topology"),
+    ("hint", "stores a hint for a replica that missed a write, or delivers or drops a hint"),
+    ("send", "sends a message"),
+    ("deliver", "receives a message"),
+    ("local", "sends a message to itself"),
+    ("drop", "misses a message that was dropped"),
+    ("cut", "misses a message because of a partition"),
+    ("duplicate", "sends a message that arrives twice"),
+    ("commit", "has written or synced a batch of writes, and replies"),
+    ("upkeep", "does background work: syncing, expiry and merging"),
+];
+
+impl Cluster {
+    /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
+    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+        let node = node.map(|label| self.find(label)).transpose()?;
+        Ok(self.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
+    }
+
+    /// Runs until the trace has `count` new events, and returns them.
+    ///
+    /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
+    pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
+        let (before, until) = (self.trace.total(), self.now.plus(STEP_TIMEOUT));
+        while self.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
+            self.step();
+        }
+        self.events((self.trace.total() - before) as usize, None, None).unwrap_or_default()
+    }
+
+    fn event_report(&self, event: &TraceEvent) -> EventReport {
+        let peer = event.peer.map(|peer| self.label(peer));
+        // A leader's task is about the peer, which then is the subject of the sentence.
+        let is_task = event.kind == "change" && event.what != TAKEN_OVER;
+        let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
+        let what = (!event.what.is_empty()).then(|| event.what.to_owned());
+        let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
+        let peer = peer.map(|peer| match event.kind {
+            "send" | "duplicate" => format!("to {peer}"),
+            "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
+            "dead" => format!("{peer} was suspected and stayed silent"),
+            "refuted" => format!("{peer} is up after all,"),
+            "return" => format!("{peer} is up again,"),
+            "left" => format!("{peer} is leaving"),
+            "removed" => format!("{peer} is permanently removed"),
+            "hint" => format!("for {peer}"),
+            _ => peer,
+        });
+        let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
+        let node = event.node.map(|node| self.label(node));
+        EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
+    }
+
+    /// Reconstructs the course of a finished operation from the trace.
+    pub(crate) fn explain(
+        &mut self,
+        id: OperationId,
+        key: &[u8],
+        started: Time,
+        answer: Result<OpReport, Error>,
+    ) -> Result<Explanation, Error> {
+        self.record(|recorder, _| recorder.on_explained(id));
+        let placement = self.locate(key)?;
+        let (coordinator, messages) = self.messages_of(id);
+        let was_skipped = |label: &&String| {
+            let is_dead = |(coordinator, node)| !self.is_believed_alive(coordinator, node);
+            messages.iter().all(|message| message.to != **label)
+                && coordinator.zip(self.find(label).ok()).is_some_and(is_dead)
+        };
+        let hints = self.trace.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
+        Ok(Explanation {
+            taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
+            hinted: self.labels_of(hints.flat_map(|event| &event.peer)),
+            placement,
+            levels: self.config.levels,
+            coordinator: coordinator.map_or_else(String::new, |node| self.label(node)),
+            started,
+            took: self.now.since(started),
+            messages,
+            answer,
+        })
+    }
+
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub(crate) fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
+        let starts = self.trace.latest(usize::MAX, None, Some("start")).into_iter();
+        let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
+        let mut messages: Vec<_> = starts.flat_map(|event| self.messages_of(OperationId(event.number)).1).collect();
+        messages.sort_by_key(|message| message.sent);
+        messages
+    }
+
+    /// Returns the coordinator of an operation, and its messages in the order of sending.
+    fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
+        let (mut coordinator, mut messages) = (None, Vec::new());
+        for event in self.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
+            let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
+            let message = |from, to, end| TracedMessage {
+                sent: at,
+                end,
+                from: self.label(from),
+                to: self.label(to),
+                what,
+                version,
+            };
+            match (kind, event.peer) {
+                ("start", _) => coordinator = Some(node),
+                ("send" | "duplicate", Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
+                ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
+                ("deliver" | "drop" | "cut", Some(peer)) => {
+                    let sent = (&self.label(peer), &self.label(node), what, MessageEnd::InFlight);
+                    if let Some(message) = messages.iter_mut().find(|it| (&it.from, &it.to, it.what, it.end) == sent) {
+                        message.end = if kind == "deliver" { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
+                    }
+                }
+                _ => {}
+            }
+        }
+        (coordinator, messages)
+    }
+}
+
+impl TracedMessage {
+    /// Sorts messages by the time of their arrival or loss. A message in flight counts at the time of sending.
+    pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
+        let time = |message: &TracedMessage| match message.end {
+            MessageEnd::InFlight => message.sent,
+            MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
+        };
+        let mut timed: Vec<_> = messages.iter().map(|message| (time(message), message)).collect();
+        timed.sort_by_key(|(at, _)| *at);
+        timed
+    }
+}
+
+/// Describes the number of an event, whose meaning depends on the kind.
+fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Option<String> {
+    let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
+    Some(match (kind, what) {
+        ("send" | "deliver" | "local" | "drop" | "cut" | "duplicate", _) if number != NO_OPERATION => {
+            format!("#{}", number & !NO_OPERATION)
+        }
+        ("start" | "answer", _) => format!("#{number}"),
+        ("hint", _) if number > 0 => format!("#{number}"),
+        ("elect", _) => format!("term {number}: becomes leader"),
+        ("depose", _) => format!("term {number}: steps down"),
+        ("suspect", _) => format!("phi {:.1}", number as f64 / 1_000.0),
+        ("refuted" | "return", _) => format!("incarnation {number}"),
+        ("raise", _) => format!("its own incarnation to {number}"),
+        ("commit", _) => format!("for {}", counted("reply", "replies")),
+        ("change", REPAIRED) => counted("version", "versions"),
+        ("stage" | "change" | "replan", _) => format!("epoch {number}"),
+        ("add", _) => format!("{number} tokens"),
+        ("restart", _) => counted("record", "records"),
+        ("fault", "drop" | "duplicate") => format!("{}%", number as f64 / 10_000.0),
+        ("fault", "slow") => format!("{}x", number as f64 / 1_000_000.0),
+        ("fault", "clock ahead" | "clock behind") => format!("by {} ms", number as f64 / 1_000.0),
+        ("fault", "partition: side" | "partition, one way: side") => number.to_string(),
+        _ => return None,
+    })
+}

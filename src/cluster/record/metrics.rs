@@ -1,0 +1,181 @@
+//! Counts and latencies of client operations, by coordinator and kind.
+//!
+//! The cluster's figures are the sums over all coordinators. An operation that was refused before any node took it
+//! counts as failed, without a coordinator.
+//!
+//! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes are kept.
+
+use std::collections::BTreeMap;
+
+use hdrhistogram::Histogram;
+
+use crate::api::{Error, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
+use crate::cluster::check::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
+use crate::cluster::{Cluster, NodeId, Simulation};
+use crate::protocol::hints::HintCounts;
+use crate::types::{Time, named_enum};
+
+named_enum! {
+    /// The kind of a client operation.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub(in crate::cluster) enum OperationKind {
+        Put = "put",
+        Get = "get",
+        Delete = "del",
+    }
+}
+
+/// The outcome of a client operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::cluster) enum OpStatus {
+    Ok,
+    Failed,
+    Indeterminate,
+}
+
+impl OpStatus {
+    pub(in crate::cluster) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
+                OpStatus::Indeterminate
+            }
+            Err(_) => OpStatus::Failed,
+        }
+    }
+}
+
+/// Counts and latencies since the cluster was opened.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Metrics {
+    stats: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
+    /// True if latencies are not recorded.
+    pub(in crate::cluster) is_count_only: bool,
+    /// Replicas that read repair updated, before or after the answer.
+    pub(in crate::cluster) read_repairs: u64,
+    /// Answers that were dropped because they were meant for an earlier process of a node.
+    pub(in crate::cluster) late_answers: u64,
+}
+
+/// The counts and latencies of a group of operations.
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct OpStats {
+    /// Indexed by [`OpStatus`].
+    counts: [u64; 3],
+    /// In microseconds of virtual time.
+    latencies: Option<Histogram<u64>>,
+}
+
+impl Metrics {
+    pub(in crate::cluster) fn ended(
+        &mut self,
+        coordinator: Option<NodeId>,
+        kind: OperationKind,
+        status: OpStatus,
+        took: Time,
+    ) {
+        let took = (status == OpStatus::Ok && !self.is_count_only).then_some(took);
+        self.stats.entry((coordinator, kind)).or_default().ended(status, took);
+    }
+
+    /// Returns the numbers of successful, failed and indeterminate operations (STAT-1).
+    pub(in crate::cluster) fn sums(&self) -> [u64; 3] {
+        std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
+    }
+}
+
+impl OpStats {
+    /// Counts an operation, and records its latency if it has one.
+    pub(in crate::cluster) fn ended(&mut self, status: OpStatus, took: Option<Time>) {
+        self.counts[status as usize] += 1;
+        // The histogram grows to fit any value.
+        let _ = took.map(|took| self.latencies.get_or_insert_with(histogram).record(took.0));
+    }
+
+    /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
+    pub(in crate::cluster) fn slower_than(&self, threshold: Time) -> (u64, Time) {
+        let Some(latencies) = &self.latencies else { return (0, Time(0)) };
+        let bound = latencies.highest_equivalent(threshold.0);
+        let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
+        slow.fold((0, Time(0)), |(count, sum), bucket| {
+            let latency = latencies.median_equivalent(bucket.value_iterated_to());
+            (count + bucket.count_at_value(), sum.plus(Time(latency.saturating_mul(bucket.count_at_value()))))
+        })
+    }
+
+    pub(in crate::cluster) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
+        let mut sum = OpStats::default();
+        for part in parts {
+            sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
+            // The histogram grows to fit the other one.
+            let _ = part.latencies.as_ref().map(|latencies| sum.latencies.get_or_insert_with(histogram).add(latencies));
+        }
+        sum
+    }
+
+    pub(in crate::cluster) fn report(&self, name: &'static str) -> OperationMetrics {
+        let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
+        let [ok, failed, indeterminate] = self.counts;
+        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
+        let (mean, max) = (of(&|latencies| latencies.mean() as u64), of(&Histogram::max));
+        OperationMetrics { name, ok, failed, indeterminate, mean, p50, p95, p99, max }
+    }
+}
+
+#[expect(clippy::expect_used, reason = "three digits are a valid precision")]
+fn histogram() -> Histogram<u64> {
+    Histogram::new(3).expect("a histogram of three digits")
+}
+
+impl Cluster {
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    pub fn metrics(&self) -> MetricsReport {
+        let metrics = &self.clients.metrics;
+        let of_kind = |kind| metrics.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
+        let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
+        for ((node, kind), stats) in &metrics.stats {
+            by_node.entry(*node).or_default().push(stats.report(kind.name()));
+        }
+        let label = |node| self.label(node);
+        let stores: Vec<_> = self.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let losses =
+            |all: &HiddenWrites| LossesReport { count: all.count, newest: self.lost_writes(all.newest.iter()) };
+        MetricsReport {
+            operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
+            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
+            in_flight: self.clients.counts().in_flight,
+            messages: self.network.counts(),
+            late_answers: metrics.late_answers,
+            read_repairs: metrics.read_repairs,
+            repairs: self.changes.repairs,
+            hints: self.hint_counts(),
+            lost_to_skew: losses(&self.checkers.acks.lost_to_skew),
+            lost_to_conflict: losses(&self.checkers.acks.lost_to_conflict),
+            cache_hits: stores.iter().map(|store| store.hits).sum(),
+            cache_misses: stores.iter().map(|store| store.misses).sum(),
+        }
+    }
+
+    /// Returns the hint counts of all processes, including those that have ended.
+    pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
+        let mut counts = self.clients.hints_of_gone.clone();
+        self.processes().for_each(|(_, process)| counts.add(&process.node.hints().counts()));
+        counts
+    }
+}
+
+impl Simulation {
+    pub(in crate::cluster) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
+        let report = |loss: &HiddenWrite| {
+            let (lost, winner) = (self.write_summary(&loss.lost), self.write_summary(&loss.winner));
+            LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
+        };
+        losses.map(report).collect()
+    }
+
+    pub(in crate::cluster) fn write_summary(&self, write: &TimedWrite) -> WriteSummary {
+        let value = write.value.as_ref().map(|value| value.to_vec());
+        let (version, through) = (write.version, self.label(write.version.coordinator));
+        WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
+    }
+}

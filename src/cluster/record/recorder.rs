@@ -1,0 +1,355 @@
+//! Records a session for `save` and `kvsim ui`.
+//!
+//! The recorder only looks: a run has the same event hash with it and without it. A recording follows from the run alone,
+//! so a replay makes the same one again. Commands and answers are the exception; they are kept apart, in a transcript
+//! that moves over to the replayed cluster.
+
+mod keys;
+mod logs;
+mod state;
+mod tape;
+mod traffic;
+
+use std::collections::VecDeque;
+
+use self::tape::{GroupId, Sample, Tape};
+use self::{keys::TypedKeys, logs::LogRecorder, state::StateRecorder};
+use crate::api::Error;
+use crate::api::recording::{Activity, AsText, Label, OperationStart, RecordedEvent, Recording, RecordingHeader};
+use crate::api::recording::{ShortKey, ShortValue, TimedEvent};
+use crate::api::{OpReport, WriteSummary};
+use crate::cluster::check::ack_history::AckHistory;
+use crate::cluster::push_bounded;
+use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::{Cluster, OperationId, Simulation};
+use crate::protocol::envelope::{Envelope, RequestId};
+use crate::types::{Key, Level, NodeId, Value, Version, escape};
+
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct Recorder {
+    tape: Tape,
+    state: StateRecorder,
+    logs: LogRecorder,
+    /// True if the ring, a fault or the state of a node may have changed.
+    is_state_stale: bool,
+    /// Marks that wait for that change to be recorded.
+    marks: Vec<RecordedEvent>,
+    /// Commands, answers and paragraphs, each with its position. The oldest are dropped.
+    transcript: VecDeque<(u64, TimedEvent)>,
+    messages: u32,
+    /// The number of operations of this command that still count as typed.
+    typed_left: u32,
+    /// True while a simulated client starts its operation.
+    pub is_client_turn: bool,
+    typed: TypedKeys,
+    /// The numbers of writes lost to conflicts and to clock skew that were recorded.
+    losses: [u64; 2],
+}
+
+#[doc(hidden)]
+impl Cluster {
+    /// Starts to record.
+    pub fn start_recording(&mut self) {
+        self.recorder = Some(Box::new(Recorder { is_state_stale: true, ..Recorder::default() }));
+        self.record(Recorder::between_commands);
+    }
+
+    /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
+    pub fn recording(&self, title: &str) -> Recording {
+        let (mut events, mut only_counted) = (Vec::new(), 0);
+        if let Some(Recorder { transcript, tape, typed, .. }) = self.recorder.as_deref() {
+            events.extend(transcript.iter().map(|(_, event)| event.clone()));
+            events.extend(tape.events(self.now).chain(typed.events.iter().cloned()));
+            only_counted = tape.only_counted();
+        }
+        events.sort_by_key(|event| (event.virtual_us, event.sequence));
+        let (seed, event_hash) = (Some(self.config.seed.to_string()), Some(format!("{:016x}", self.event_hash())));
+        let header = RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.now, only_counted };
+        Recording { header, events }
+    }
+
+    /// Returns the counts of everything since the recording began.
+    pub fn activity(&self) -> Activity {
+        self.recorder.as_ref().map(|recorder| recorder.tape.totals()).unwrap_or_default()
+    }
+
+    /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
+    pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
+        let position = self.transcript_position() + 1;
+        self.record(|recorder, sim| {
+            recorder.between_commands(sim);
+            let event = TimedEvent { virtual_us: sim.now, sequence: recorder.tape.sequence, event: event() };
+            push_bounded(&mut recorder.transcript, (position, event), MAX_TRANSCRIPT);
+        });
+    }
+
+    /// Replaces the last entry of the transcript, and keeps its time.
+    pub fn amend_transcript(&mut self, event: RecordedEvent) {
+        self.record(|recorder, _| recorder.transcript.back_mut().map(|(_, last)| last.event = event));
+    }
+
+    /// Returns the position of the last entry of the transcript.
+    pub fn transcript_position(&self) -> u64 {
+        self.recorder.as_ref().and_then(|recorder| recorder.transcript.back()).map_or(0, |(position, _)| *position)
+    }
+
+    /// Takes the transcript of the cluster that this one has replayed: the entries before position `end` and up to now.
+    pub fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
+        let (Some(new), Some(old)) = (&mut self.recorder, &mut original.recorder) else { return };
+        new.transcript = std::mem::take(&mut old.transcript);
+        new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.simulation.now);
+        new.transcript.iter_mut().for_each(|(_, event)| event.sequence = event.sequence.min(new.tape.sequence));
+    }
+
+    /// Calls `act` if the cluster is recording.
+    #[inline]
+    pub(in crate::cluster) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &Simulation) -> T) -> Option<T> {
+        // Campaigns do not record, and are some percent slower with this code inside their loop.
+        #[cold]
+        #[inline(never)]
+        fn out_of_line<T>(act: impl FnOnce() -> T) -> T {
+            act()
+        }
+        self.recorder.as_deref_mut().map(|recorder| out_of_line(|| act(recorder, &self.simulation)))
+    }
+}
+
+impl Recorder {
+    pub fn between_commands(&mut self, sim: &Simulation) {
+        (self.typed_left, self.logs.commits_left) = (TYPED_PER_COMMAND, COMMITS_PER_COMMAND);
+        self.record_untyped_writes(sim);
+        self.record_state(sim, true);
+    }
+
+    /// Records what a command has changed, before time moves on.
+    pub fn before_event(&mut self, sim: &Simulation) {
+        if self.is_state_stale {
+            self.record_state(sim, false);
+        }
+    }
+
+    pub fn after_event(&mut self, sim: &Simulation) {
+        self.record_state(sim, false);
+    }
+
+    fn record_state(&mut self, sim: &Simulation, is_forced: bool) {
+        if std::mem::take(&mut self.is_state_stale) {
+            self.state.record_shape(sim, &mut self.tape);
+        }
+        self.state.record_details(sim, &mut self.tape, is_forced || !self.marks.is_empty());
+        self.logs.record(sim, &mut self.tape, is_forced || !self.marks.is_empty());
+        self.tape.keep(sim.now, self.marks.drain(..));
+    }
+
+    pub fn on_trace(&mut self, sim: &Simulation, event: &TraceEvent) {
+        let (kind, what) = match event.kind {
+            "commit" | "upkeep" => {
+                self.is_state_stale |= event.what == "failed";
+                self.logs.on_commit(sim, &mut self.tape);
+                return self.state.figures_limit.has_changed = true;
+            }
+            "hint" => return self.on_hint(sim, event),
+            "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
+                return self.state.views_limit.has_changed = true;
+            }
+            "fault" | "heal" | "stage" | "change" | "stop" => return self.is_state_stale = true,
+            "kill" if event.what.is_empty() => ("fault", "is killed"),
+            "kill" => ("fault", "loses power"),
+            "restart" => {
+                event.node.into_iter().for_each(|node| self.record_keys(sim, node, "restart"));
+                ("heal", "restarts")
+            }
+            "elect" => ("election", &*format!("is elected leader of term {}", event.number)),
+            "add" => ("ring", "begins to join the ring"),
+            "remove" => ("ring", "begins to leave the ring"),
+            _ => return,
+        };
+        self.is_state_stale = true;
+        self.marks.push(mark(kind, format!("{} {what}", event.node.map(|node| sim.label(node)).unwrap_or_default())));
+    }
+
+    fn on_hint(&mut self, sim: &Simulation, event: &TraceEvent) {
+        self.state.figures_limit.has_changed = true;
+        let key = event.key.as_ref().filter(|key| self.follows(key));
+        let (Some(node), Some(target), Some(key)) = (event.node, event.peer, key) else { return };
+        let (node, target, group) =
+            (sim.shared_label(node), sim.shared_label(target), GroupId::Single(self.tape.sequence));
+        self.tape.offer(group, Sample::TypedKeys);
+        self.tape.push(group, sim.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
+    }
+
+    /// Records that a message leaves, and returns its number.
+    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) -> u32 {
+        self.tape.count(sim.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
+        self.messages = self.messages.checked_add(1).unwrap_or(1);
+        let (id, op) = (self.messages, operation_of(envelope));
+        let group = op.map_or(GroupId::Message(id), GroupId::Operation);
+        match envelope.key() {
+            _ if op.is_some() || !envelope.travels() => {}
+            _ if envelope.is_chatter() => self.tape.offer(group, Sample::Gossip),
+            Some(key) if self.follows(key) => self.tape.offer(group, Sample::TypedKeys),
+            _ => self.tape.offer(group, Sample::Background),
+        }
+        if !self.tape.has_room(group) {
+            return UNRECORDED;
+        }
+        let (from, to) = (sim.shared_label(envelope.from), sim.shared_label(envelope.to));
+        let (what, key, version) = (envelope.name(), envelope.key().map(text), envelope.body.version().map(AsText));
+        self.tape.push(group, sim.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
+        id
+    }
+
+    /// Records that the message with the number `id` has arrived or is lost.
+    pub fn on_arrive(&mut self, sim: &Simulation, envelope: &Envelope, id: u32, trace_kind: &str) {
+        let fate = match trace_kind {
+            _ if id == UNRECORDED => return,
+            "drop" => "dropped",
+            "cut" => "cut",
+            _ => "delivered",
+        };
+        let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
+        self.tape.push(group, sim.now, || RecordedEvent::Arrive { id, fate });
+    }
+
+    pub fn on_start(
+        &mut self,
+        sim: &Simulation,
+        OperationId(op): OperationId,
+        coordinator: NodeId,
+        (what, key, value): (&'static str, &Key, Option<&Value>),
+        level: Level,
+    ) {
+        let is_typed = !self.is_client_turn && self.typed_left > 0;
+        let replicas = sim.topology.replicas(key.token()).as_slice();
+        self.tape.start_operation(op, is_typed);
+        if is_typed {
+            self.typed_left -= 1;
+            self.follow(sim, key, replicas);
+        } else {
+            self.logs.commits_left = 0;
+        }
+        let (node, needed) = (sim.shared_label(coordinator), level.need(replicas.len()));
+        let replicas = replicas.iter().map(|node| sim.shared_label(*node)).collect();
+        let (token, key, value) = (format!("{:016x}", key.token().0), text(key), value.map(ShortValue::text));
+        let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
+        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Start(Box::new(start)));
+    }
+
+    /// Counts an operation that no node took.
+    pub fn on_refused(&mut self, sim: &Simulation) {
+        self.tape.count(sim.now, Activity { failed: 1, ..Activity::default() });
+    }
+
+    #[cold]
+    pub fn on_end(
+        &mut self,
+        sim: &Simulation,
+        OperationId(op): OperationId,
+        key: &Key,
+        outcome: &'static str,
+        answer: &Result<OpReport, Error>,
+    ) {
+        let (acks, version, value, missed) = match answer {
+            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
+            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
+            Err(
+                Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
+            ) => (acks.clone(), None, None, None),
+            Err(_) => (Vec::new(), None, None, None),
+        };
+        let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(Error::code));
+        let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
+        self.tape.push(GroupId::Operation(op), sim.now, || end);
+        self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(OpReport::Written(_)))));
+        let [ok, failed, stale] = [answer.is_ok(), answer.is_err(), missed.is_some()].map(u64::from);
+        self.tape.count(sim.now, Activity { ok, failed, stale, ..Activity::default() });
+        let name = ShortKey(key.clone());
+        if let Some(missed) = missed {
+            let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
+            self.mark_operation(sim, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
+        } else if let Err(error) = answer {
+            let describe = || format!("{name}: {}", error.to_string().split("; ").next().unwrap_or_default());
+            self.mark_operation(sim, op, key, Sample::Failed, &[None], describe);
+        }
+    }
+
+    /// Records the writes that are lost by the acknowledgement of `op`.
+    #[cold]
+    pub fn on_losses(&mut self, sim: &Simulation, OperationId(op): OperationId, acks: &AckHistory) {
+        let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
+        let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
+        for ((losses, why), known) in kinds.into_iter().zip(known) {
+            let Some(loss) = losses.newest.back().filter(|_| losses.count > known) else { continue };
+            self.tape.count(sim.now, Activity { lost: losses.count - known, ..Activity::default() });
+            let describe = || {
+                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&sim.write_summary(write)));
+                format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
+            };
+            let versions = [Some(loss.lost.version), Some(loss.winner.version)];
+            self.mark_operation(sim, op, &loss.key, Sample::Lost, &versions, describe);
+        }
+    }
+
+    /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for `None` itself.
+    fn mark_operation(
+        &mut self,
+        sim: &Simulation,
+        op: u64,
+        key: &Key,
+        sample: Sample,
+        versions: &[Option<Version>],
+        describe: impl FnOnce() -> String,
+    ) {
+        let rank = self.tape.draw(sample);
+        if rank.is_none() && !self.tape.is_typed(op) {
+            return;
+        }
+        let writer = |version: &Option<Version>| version.map_or(Some(op), |version| self.tape.writer_of(version));
+        let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
+        for (op, rank) in involved.iter().filter_map(|op| op.zip(rank)) {
+            self.tape.place(GroupId::Operation(op), sample, rank);
+        }
+        let kind = match sample {
+            Sample::Stale => "stale",
+            Sample::Lost => "lost",
+            _ => "failed",
+        };
+        let (key, ops) = (Some(text(key)), involved.into_iter().map_while(|op| op).collect());
+        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
+    }
+
+    pub fn on_explained(&mut self, OperationId(op): OperationId) {
+        self.tape.explain_operation(op);
+    }
+}
+
+impl Simulation {
+    fn shared_label(&self, node: NodeId) -> Label {
+        self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
+    }
+}
+
+fn mark(kind: &'static str, text: String) -> RecordedEvent {
+    RecordedEvent::Mark { kind, text, key: None, ops: Vec::new() }
+}
+
+fn text(key: &Key) -> AsText<ShortKey> {
+    AsText(ShortKey(key.clone()))
+}
+
+fn written(write: &WriteSummary) -> String {
+    let otherwise = if write.is_deletion { "a delete" } else { "a long value" };
+    write.value.as_ref().map_or_else(|| otherwise.to_owned(), |value| escape::abbreviated(value))
+}
+
+fn operation_of(envelope: &Envelope) -> Option<u64> {
+    if let RequestId::Task { operation, .. } = envelope.request_id { Some(operation.0) } else { None }
+}
+
+/// The number of a message that is not recorded.
+pub(in crate::cluster) const UNRECORDED: u32 = 0;
+/// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
+const TYPED_PER_COMMAND: u32 = 16;
+/// Enough for the typed operations of a command, on three replicas.
+const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
+const MAX_TRANSCRIPT: usize = 10_000;

@@ -1,0 +1,144 @@
+//! Follows the keys that a person has typed: the version that each node holds.
+//!
+//! These events are not sampled, since the page would show an old value in place of a dropped one. The oldest go first.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{GroupId, Recorder, operation_of, text};
+use crate::api::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
+use crate::cluster::{Simulation, push_bounded};
+use crate::protocol::envelope::{Body, Envelope};
+use crate::protocol::message::Request;
+use crate::types::{Entry, Key, NodeId, Value, Version};
+
+#[derive(Debug, Default)]
+pub(super) struct TypedKeys {
+    /// The keys, the latest last. For each node the version that was recorded, and the sequence number of that event.
+    keys: VecDeque<(Key, RecordedVersions)>,
+    pub(super) events: VecDeque<TimedEvent>,
+    /// The last writes of `load` and of simulated clients to these keys. They are recorded at the end of the command.
+    unrecorded: BTreeMap<(NodeId, Key), Entry>,
+}
+
+type RecordedVersions = BTreeMap<NodeId, (Version, u64)>;
+
+/// A request that is about to be served, and may change what a node holds.
+pub(in crate::cluster) enum PendingWrite {
+    /// A put that is newer than the node's version.
+    Put { op: Option<u64>, key: Key, entry: Entry, cause: &'static str },
+    /// The followed keys of a page.
+    Copy(Vec<(Key, Entry)>),
+    /// Keys are removed, for this cause.
+    Removal(&'static str),
+}
+
+impl Recorder {
+    /// Follows a key from now on, and records what its replicas hold.
+    pub fn follow(&mut self, sim: &Simulation, key: &Key, replicas: &[NodeId]) {
+        let keys = &mut self.typed.keys;
+        let known = keys.iter().position(|(known, _)| known == key).and_then(|at| keys.remove(at));
+        push_bounded(keys, known.unwrap_or_else(|| (key.clone(), BTreeMap::new())), MAX_KEYS);
+        replicas.iter().for_each(|node| self.record_key(sim, *node, key, None, "earlier"));
+    }
+
+    pub fn follows(&self, key: &Key) -> bool {
+        self.typed.keys.iter().any(|(known, _)| known == key)
+    }
+
+    pub fn before_request(&self, sim: &Simulation, envelope: &Envelope) -> Option<PendingWrite> {
+        let Body::Request(request) = &envelope.body else { return None };
+        Some(match request {
+            Request::Put { key, entry, .. } if sim.version_at(envelope.to, key) < Some(entry.version) => {
+                let (op, cause) = (operation_of(envelope), envelope.name());
+                PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
+            }
+            Request::Absorb { entries, .. } => {
+                PendingWrite::Copy(entries.iter().filter(|(key, _)| self.follows(key)).cloned().collect())
+            }
+            Request::Discard { .. } => PendingWrite::Removal("handed over"),
+            Request::Drop { .. } | Request::Expire { .. } | Request::Fence { .. } | Request::RaiseFloor { .. } => {
+                PendingWrite::Removal("deleted")
+            }
+            _ => return None,
+        })
+    }
+
+    pub fn after_request(&mut self, sim: &Simulation, node: NodeId, write: PendingWrite) {
+        match write {
+            PendingWrite::Removal(cause) => self.record_keys(sim, node, cause),
+            PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
+                if sim.version_at(node, &key) == Some(entry.version) {
+                    self.tape
+                        .push(GroupId::Operation(op), sim.now, || store_event(sim, node, &key, Some(&entry), cause));
+                    let is_followed = self.follows(&key);
+                    self.typed.unrecorded.extend(is_followed.then_some(((node, key), entry)));
+                }
+            }
+            PendingWrite::Put { key, entry, cause, .. } => self.record_key(sim, node, &key, Some(entry), cause),
+            PendingWrite::Copy(entries) => {
+                entries.into_iter().for_each(|(key, entry)| self.record_key(sim, node, &key, Some(entry), "copy"));
+            }
+        }
+    }
+
+    pub fn record_untyped_writes(&mut self, sim: &Simulation) {
+        while let Some(((node, key), entry)) = self.typed.unrecorded.pop_first() {
+            self.record_key(sim, node, &key, Some(entry), "earlier");
+        }
+    }
+
+    pub fn record_keys(&mut self, sim: &Simulation, node: NodeId, cause: &'static str) {
+        let keys: Vec<Key> = self.typed.keys.iter().map(|(key, _)| key.clone()).collect();
+        for key in keys {
+            let cause = if self.typed.unrecorded.contains_key(&(node, key.clone())) { "earlier" } else { cause };
+            self.record_key(sim, node, &key, None, cause);
+        }
+    }
+
+    /// Records the version of a typed key that a running node holds, unless the recording has it.
+    fn record_key(&mut self, sim: &Simulation, node: NodeId, key: &Key, arrived: Option<Entry>, cause: &'static str) {
+        let TypedKeys { keys, events, .. } = &mut self.typed;
+        let Some((_, versions)) = keys.iter_mut().rfind(|(known, _)| known == key) else { return };
+        let (held, oldest) = (sim.version_at(node, key), events.front().map_or(0, |event| event.sequence));
+        let cause = match versions.get(&node) {
+            recorded if recorded.map(|(version, _)| *version) != held => cause,
+            Some((_, sequence)) if *sequence < oldest => "earlier",
+            _ => return,
+        };
+        let arrived = arrived.filter(|entry| Some(entry.version) == held);
+        let Some(entry) = arrived.map(Some).or_else(|| sim.entry_at(node, key)) else { return };
+        let event = self.tape.timed(sim.now, store_event(sim, node, key, entry.as_ref(), cause));
+        match entry {
+            Some(entry) => versions.insert(node, (entry.version, event.sequence)),
+            None => versions.remove(&node),
+        };
+        push_bounded(events, event, MAX_EVENTS);
+    }
+}
+
+impl Simulation {
+    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged: reading it would
+    /// write it early, and so change what a crash takes.
+    fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
+        if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
+            return None;
+        }
+        self.store(node)?.peek(key).ok()
+    }
+
+    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
+    /// Unlike a read, this changes nothing.
+    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
+        let entry = self.entry_at(self.find(node).ok()?, &Key::new(key).ok()?)?;
+        Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
+    }
+}
+
+fn store_event(sim: &Simulation, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
+    let version = entry.map(|entry| AsText(entry.version));
+    let value = entry.and_then(|entry| entry.value.as_ref()).map(ShortValue::text);
+    RecordedEvent::Store { node: sim.shared_label(node), key: text(key), version, value, cause }
+}
+
+const MAX_KEYS: usize = 64;
+const MAX_EVENTS: usize = 800;

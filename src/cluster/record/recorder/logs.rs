@@ -1,0 +1,131 @@
+//! Records the end of each node's write-ahead log.
+//!
+//! It reads the files below the node's own disk. So it meets no injected fault, makes no log write early, and sees the
+//! log of a node that is down.
+
+use std::collections::VecDeque;
+
+use super::state::RateLimit;
+use super::tape::Tape;
+use crate::api::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
+use crate::cluster::host::Host;
+use crate::cluster::{Simulation, push_bounded};
+use crate::protocol::election::HardState;
+use crate::storage::log::{LogFollower, LogIdentity};
+use crate::storage::record::{Record, RecordBody};
+
+#[derive(Debug, Default)]
+pub(super) struct LogRecorder {
+    tails: Vec<LogTail>,
+    limit: RateLimit,
+    /// The number of commits of this command that are still recorded at once, so that slow motion shows each.
+    pub(super) commits_left: u32,
+}
+
+#[derive(Debug, Default)]
+struct LogTail {
+    node: Label,
+    follower: LogFollower,
+    /// The generation of the node's process and the size of its log when it was last read; no size while it is down.
+    seen: Option<(u64, Option<u64>)>,
+    records: Vec<LogRecord>,
+    total: usize,
+    /// The number of last records that the recording has without a gap.
+    recorded: usize,
+}
+
+impl LogRecorder {
+    pub fn on_commit(&mut self, sim: &Simulation, tape: &mut Tape) {
+        self.limit.has_changed = true;
+        if self.commits_left > 0 {
+            self.commits_left -= 1;
+            self.record(sim, tape, true);
+        }
+    }
+
+    /// Records the logs that have changed, as often as the limit allows.
+    pub fn record(&mut self, sim: &Simulation, tape: &mut Tape, is_forced: bool) {
+        self.limit.has_changed |= is_forced;
+        let is_forced = is_forced && self.limit.forced < MAX_FORCED_BYTES;
+        self.limit.run(sim.now, is_forced, || {
+            let share = if is_forced { RECORDS_OF_ALL_NODES / sim.nodes.len().max(1) } else { 0 };
+            let wanted = share.clamp(MIN_RECORDS, MAX_RECORDS);
+            self.tails.resize_with(sim.nodes.len(), LogTail::default);
+            let tails = self.tails.iter_mut().zip(sim.nodes.values());
+            tape.keep(sim.now, tails.filter_map(|(tail, host)| tail.update(sim, host, wanted)))
+        });
+    }
+}
+
+impl LogTail {
+    /// Returns the event after which the recording has the last `wanted` records, unless it has them.
+    fn update(&mut self, sim: &Simulation, host: &Host, wanted: usize) -> Option<RecordedEvent> {
+        let size = host.process.as_ref().map(|process| process.replica().store().stats().log_bytes);
+        let is_same_process =
+            self.seen.map(|(seen, old)| (seen, old.is_some())) == Some((host.generation, size.is_some()));
+        if self.node != host.label || !is_same_process {
+            *self = LogTail { node: host.label.clone(), ..LogTail::default() };
+        }
+        let has_changed = self.seen.replace((host.generation, size)) != self.seen;
+        let added = if has_changed { self.read(sim) } else { Some(0) };
+        let wanted = wanted.min(self.records.len());
+        let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
+        self.recorded = added.map_or(wanted, |added| self.recorded + added);
+        let (node, records) =
+            (host.label.clone(), self.records[self.records.len() - added.unwrap_or(wanted)..].to_vec());
+        (added != Some(0)).then_some(RecordedEvent::Log {
+            node,
+            total: self.total,
+            continues: added.is_some(),
+            records,
+        })
+    }
+
+    /// Returns the number of new records; `None` if the log was read from its beginning.
+    fn read(&mut self, sim: &Simulation) -> Option<usize> {
+        let identity = LogIdentity { directory: self.node.to_string(), uid: sim.dir.uid(&self.node) };
+        let (mut last, mut count) = (VecDeque::new(), 0);
+        let continues = self.follower.read(&*sim.dir.disk(), &identity, &mut |record| {
+            count += 1;
+            push_bounded(&mut last, record, MAX_RECORDS);
+        });
+        if !continues {
+            (self.records, self.total) = (Vec::new(), 0);
+        }
+        self.total += count;
+        self.records.extend(last.into_iter().map(|record| describe(sim, record)));
+        self.records.drain(..self.records.len().saturating_sub(MAX_RECORDS));
+        continues.then_some(count)
+    }
+}
+
+fn describe(sim: &Simulation, Record { sequence, epoch, body, .. }: Record) -> LogRecord {
+    let (kind, text) = match body {
+        RecordBody::Version { key, entry } => {
+            let kind = if entry.value.is_some() { "put" } else { "delete" };
+            let value = entry.value.map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
+            return LogRecord::Write(sequence, kind, value, ShortKey(key).to_string(), entry.version.to_string());
+        }
+        RecordBody::Discard { ranges, .. } => ("discard", format!("ranges: {}", ranges.len())),
+        RecordBody::Floor { version, .. } => ("floor", format!("up to version {version}")),
+        RecordBody::Promise { version, .. } => ("promise", format!("up to version {version}")),
+        RecordBody::Topology { .. } => ("ring", format!("epoch {}", epoch.0)),
+        RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
+        RecordBody::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),
+        RecordBody::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
+        RecordBody::Ballot { encoded } => {
+            let (term, vote, _) = HardState::decode_positions(&encoded).unwrap_or_default();
+            let vote = vote.map(|node| format!(", vote for {}", sim.label(node))).unwrap_or_default();
+            ("ballot", format!("term {term}{vote}"))
+        }
+        RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),
+    };
+    LogRecord::Control(sequence, kind, text)
+}
+
+/// The records of one event: few under load or with many nodes, more after a command.
+const MIN_RECORDS: usize = 3;
+const MAX_RECORDS: usize = 20;
+const RECORDS_OF_ALL_NODES: usize = 200;
+/// Enough for some 500 typed writes. Later ones wait for the rate limit.
+const MAX_FORCED_BYTES: u64 = 200_000;

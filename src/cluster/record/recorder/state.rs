@@ -1,0 +1,122 @@
+//! Records the state of ring, network and nodes by comparing it with what was recorded last.
+
+use std::collections::BTreeMap;
+
+use super::tape::Tape;
+use super::{Recorder, mark};
+use crate::api::Fault;
+use crate::api::recording::{Label, NodeView, RecordedEvent, Sides, figures_event, network_event, view_of};
+use crate::cluster::Simulation;
+use crate::node::Node;
+use crate::protocol::membership::MemberState;
+use crate::types::{NodeId, Time};
+
+#[derive(Debug, Default)]
+pub(super) struct StateRecorder {
+    ring: Option<RecordedEvent>,
+    faults: Vec<Fault>,
+    nodes: BTreeMap<NodeId, RecordedEvent>,
+    figures: BTreeMap<NodeId, RecordedEvent>,
+    views: BTreeMap<Label, NodeView>,
+    pub figures_limit: RateLimit,
+    pub views_limit: RateLimit,
+}
+
+/// A token bucket that limits the bytes recorded of something which can change all the time.
+#[derive(Debug, Default)]
+pub(super) struct RateLimit {
+    pub has_changed: bool,
+    next: Time,
+    /// The time at which the bucket is full again.
+    full_at: Time,
+    /// The bytes recorded at the ends of commands, which do not wait for the bucket.
+    pub forced: u64,
+}
+
+impl RateLimit {
+    /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
+    pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+        if self.has_changed && is_forced && self.forced < MAX_FORCED_BYTES {
+            self.forced += record() as u64;
+            self.has_changed = false;
+        } else if self.has_changed && now >= self.next {
+            self.full_at = self.full_at.max(now).plus(Time(record() as u64 * MICROS_PER_BYTE));
+            self.next = self.full_at.since(Time(BURST_BYTES * MICROS_PER_BYTE)).max(now.plus(MIN_INTERVAL));
+            self.has_changed = false;
+        }
+    }
+}
+
+impl StateRecorder {
+    /// Records the ring, the faults and the state of each node, where they have changed.
+    pub fn record_shape(&mut self, sim: &Simulation, tape: &mut Tape) {
+        let ring = RecordedEvent::ring(&sim.topology);
+        tape.keep(sim.now, if_new(self.ring.replace(ring.clone()), ring));
+        let (old, new) = (std::mem::replace(&mut self.faults, sim.faults()), &self.faults);
+        tape.keep(sim.now, if_new(Some(network_event(&old)), network_event(new)));
+        self.nodes.retain(|id, _| sim.nodes.contains_key(id));
+        for (id, host) in sim.nodes.iter() {
+            let faults = sim.faults_of(*id).iter().map(Fault::short).collect();
+            let node = RecordedEvent::Node { node: host.label.clone(), state: sim.state(*id), faults };
+            tape.keep(sim.now, if_new(self.nodes.insert(*id, node.clone()), node));
+        }
+        let ended =
+            old.iter().filter(|fault| !new.contains(fault)).map(|fault| mark("heal", format!("ended: {fault}")));
+        let begun = new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark("fault", fault.to_string()));
+        tape.keep(sim.now, ended.chain(begun));
+        (self.figures_limit.has_changed, self.views_limit.has_changed) = (true, true);
+    }
+
+    /// Records the figures and views that have changed, as often as their limits allow.
+    pub fn record_details(&mut self, sim: &Simulation, tape: &mut Tape, is_forced: bool) {
+        let label = |id| sim.shared_label(id);
+        self.figures_limit.run(sim.now, is_forced, || {
+            let figures = sim.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
+            tape.keep(sim.now, figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)))
+        });
+        self.views_limit.run(sim.now, is_forced, || {
+            let old = std::mem::take(&mut self.views);
+            let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
+            for (id, name, process) in sim.running() {
+                let view = view_of(&process.node, sim.monotonic(), label);
+                if old.get(name) != Some(&view) {
+                    changed.entry(view.clone()).or_default().push(label(id));
+                }
+                self.views.insert(label(id), view);
+            }
+            tape.keep(sim.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
+        });
+    }
+}
+
+impl Recorder {
+    /// Notices that a node has learned of another leader or term. No trace event tells of that.
+    pub fn after_agent(&mut self, sim: &Simulation, id: NodeId) {
+        let (Some(agent), Some(host)) = (sim.agent(id), sim.nodes.get(&id)) else { return };
+        let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
+        self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
+    }
+}
+
+#[doc(hidden)]
+impl Simulation {
+    /// Returns the events that describe the present state.
+    pub fn state_events(&self) -> Vec<RecordedEvent> {
+        let (mut state, mut tape) = (StateRecorder::default(), Tape::default());
+        state.record_shape(self, &mut tape);
+        state.record_details(self, &mut tape, true);
+        let events = tape.events(self.now).map(|timed| timed.event);
+        events.filter(|event| !matches!(event, RecordedEvent::Mark { .. })).collect()
+    }
+}
+
+/// Returns `event` unless it equals the one recorded `last`.
+fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedEvent> {
+    (last.as_ref() != Some(&event)).then_some(event)
+}
+
+/// 40 KB in ten minutes, after the burst.
+const MICROS_PER_BYTE: u64 = 15_000;
+const BURST_BYTES: u64 = 30_000;
+const MIN_INTERVAL: Time = Time(20_000);
+const MAX_FORCED_BYTES: u64 = 500_000;

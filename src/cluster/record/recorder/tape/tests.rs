@@ -1,0 +1,59 @@
+use super::*;
+
+/// Records an operation of about 1 KB.
+fn operate(tape: &mut Tape, op: u64, marked: Option<(Sample, &'static str)>) {
+    let (id, at) = (GroupId::Operation(op), Time(op * 1_000));
+    tape.start_operation(op, false);
+    tape.push(id, at, || RecordedEvent::Command { text: "x".repeat(900) });
+    tape.end_operation(op, None);
+    if let Some((sample, kind)) = marked {
+        tape.offer(id, sample);
+        tape.push(id, at, || RecordedEvent::Mark { kind, text: String::new(), key: None, ops: vec![op] });
+    }
+}
+
+fn marks(tape: &Tape, wanted: &str) -> u64 {
+    let is_wanted = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Mark { kind, .. } if kind == wanted);
+    tape.events(Time(u64::MAX)).filter(is_wanted).count() as u64
+}
+
+#[test]
+fn marked_operations_displace_the_plain_sample() {
+    let mut tape = Tape::default();
+    (0..2_880).for_each(|op| operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, "stale"))));
+    assert_eq!((marks(&tape, "stale"), tape.only_counted()), (720, 0));
+}
+
+#[test]
+fn ten_minutes_fit_and_keep_their_milliseconds_if_they_can() {
+    // The first has the mean and the deviation of 20 clients.
+    for (range, span_ms) in [(19, 1), (1_000, 2)] {
+        let mut tape = Tape::default();
+        for ms in 0..600_000_u64 {
+            let (at, random) = (Time(ms * 1_000), xxh3_64(&ms.to_le_bytes()));
+            tape.count(at, Activity { messages: 22 + random % range + (random >> 32) % range, ..Activity::default() });
+            match (ms % 200, ms % 3_000, ms % 60_000) {
+                (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, "stale"))),
+                (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
+                (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, "lost"))),
+                _ => {}
+            }
+        }
+        let mut bytes = include_str!("../../../../page/page.html").len();
+        for TimedEvent { event, .. } in tape.events(Time(u64::MAX)) {
+            bytes += json_len(&event);
+            assert!(!matches!(event, RecordedEvent::Traffic { ms, .. } if ms != span_ms), "{range}");
+        }
+        assert!(bytes < 980_000, "{bytes}");
+        assert_eq!((marks(&tape, "lost"), marks(&tape, "stale") + tape.only_counted()), (10, 3_000));
+    }
+}
+
+#[test]
+fn an_hour_of_silence_takes_a_few_bytes() {
+    let mut traffic = TrafficCounter::default();
+    traffic.add(Time(0), 1);
+    traffic.add(Time(3_600_000_000), 1);
+    let event = traffic.events(Time(u64::MAX)).next().unwrap().event;
+    assert!(matches!(event, RecordedEvent::Traffic { ms: 1, spans: 3_600_001, code, .. } if code.len() <= 10));
+}

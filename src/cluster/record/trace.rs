@@ -1,0 +1,131 @@
+//! The trace of a run: a hash over all its events, and the latest events for display.
+//!
+//! The hash proves determinism (DET-1). Each event is hashed with the hash so far as the seed, so two runs have equal
+//! hashes only if all their events were equal. An event holds virtual time, node ids, fixed words, keys and digests;
+//! never a path, a process id or anything else that depends on the machine.
+
+use std::collections::VecDeque;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::cluster::push_bounded;
+use crate::types::{Key, NodeId, Time, Version};
+
+/// The trace of one run.
+#[derive(Debug, Default)]
+pub struct Trace {
+    latest: VecDeque<TraceEvent>,
+    /// The latest events that are not routine. They are kept apart, since any load would push them out of `latest`.
+    landmarks: VecDeque<TraceEvent>,
+    is_hash_only: bool,
+    hash: u64,
+    total: u64,
+    scratch: Vec<u8>,
+}
+
+/// One event. The meaning of a field depends on `kind`; unused fields are `None`, empty or zero.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TraceEvent {
+    /// The virtual time.
+    pub at: Time,
+    /// The node at which it happens.
+    pub node: Option<NodeId>,
+    /// One word: `send`, `deliver`, `commit`, `answer` and so on.
+    pub kind: &'static str,
+    /// A few fixed words that name the message, answer or change.
+    pub what: &'static str,
+    /// The other node: the receiver of a sent message, the sender of a delivered one.
+    pub peer: Option<NodeId>,
+    /// The key concerned.
+    pub key: Option<Key>,
+    /// A count, an epoch, or the number of an operation.
+    pub number: u64,
+    /// A hash of the contents.
+    pub digest: u64,
+    /// The version in a message. It is not hashed, since the digest covers it.
+    pub version: Option<Version>,
+}
+
+impl TraceEvent {
+    /// Returns an event with only a time and a kind.
+    pub fn new(at: Time, kind: &'static str) -> TraceEvent {
+        TraceEvent { at, kind, ..TraceEvent::default() }
+    }
+}
+
+impl Trace {
+    /// Hashes an event, and keeps it among the latest.
+    pub fn record(&mut self, event: TraceEvent) {
+        let [node, peer] = [event.node, event.peer].map(|node| node.map_or(u64::MAX, |node| u64::from(node.0)));
+        let numbers = [event.at.0, node, peer, event.number, event.digest];
+        self.hash_fields(numbers, [event.kind, event.what], event.key.as_ref());
+        self.total += 1;
+        if !self.is_hash_only {
+            if !ROUTINE_KINDS.contains(&event.kind) {
+                push_bounded(&mut self.landmarks, event.clone(), KEPT_LANDMARKS);
+            }
+            push_bounded(&mut self.latest, event, KEPT_EVENTS);
+        }
+    }
+
+    /// Drops the events kept so far, and keeps no more.
+    pub fn keep_only_hash(&mut self) {
+        (self.latest, self.landmarks, self.is_hash_only) = (VecDeque::new(), VecDeque::new(), true);
+    }
+
+    /// Returns true after [`Trace::keep_only_hash`].
+    pub fn is_hash_only(&self) -> bool {
+        self.is_hash_only
+    }
+
+    /// Hashes an event without building it: time, node, peer, number and digest; `kind` and `what`; the key.
+    pub fn hash_fields(&mut self, numbers: [u64; 5], words: [&str; 2], key: Option<&Key>) {
+        self.scratch.clear();
+        self.scratch.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+        // A zero byte ends each word. No word contains one, so different events have different bytes.
+        for word in words {
+            self.scratch.extend_from_slice(word.as_bytes());
+            self.scratch.push(0);
+        }
+        if let Some(key) = key {
+            self.scratch.extend_from_slice(key.bytes());
+        }
+        self.hash = xxh3_64_with_seed(&self.scratch, self.hash);
+    }
+
+    /// Returns the hash of all events so far.
+    pub fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    /// Returns the number of events given to [`Trace::record`].
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// Returns the latest `limit` events that match the given filters, oldest first.
+    ///
+    /// It searches the latest [`KEPT_EVENTS`]; for a kind that is not routine, such as `elect`, the latest
+    /// [`KEPT_LANDMARKS`].
+    pub fn latest(&self, limit: usize, node: Option<NodeId>, kind: Option<&str>) -> Vec<&TraceEvent> {
+        let matches = |event: &&TraceEvent| {
+            (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind.eq_ignore_ascii_case(event.kind))
+        };
+        let is_landmark = kind.is_some_and(|kind| !ROUTINE_KINDS.contains(&&*kind.to_ascii_lowercase()));
+        let kept = if is_landmark { &self.landmarks } else { &self.latest };
+        let mut events: Vec<_> = kept.iter().rev().filter(matches).take(limit).collect();
+        events.reverse();
+        events
+    }
+}
+
+/// The kinds of events that every operation causes.
+const ROUTINE_KINDS: [&str; 11] =
+    ["start", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
+/// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
+pub const KEPT_LANDMARKS: usize = 8_192;
+/// The number of events kept: about 1 MB, a fraction of a second of a busy run.
+pub const KEPT_EVENTS: usize = 8_192;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,61 @@
+//! The private modules, for `main.rs`, `tests/` and `benches/`. They may change at any time.
+
+#![allow(missing_docs, reason = "each module has the docs of the one that it mirrors")]
+
+#[cfg(feature = "cli")]
+pub mod campaign {
+    pub use crate::tools::campaign::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod checkers {
+    pub use crate::cluster::check::rules::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod cli {
+    pub use crate::cli::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod command {
+    pub use crate::command::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod demo {
+    pub use crate::shell::demo::*;
+}
+
+pub mod embedded {
+    pub use crate::embedded::*;
+}
+
+pub mod node {
+    pub use crate::node::*;
+}
+
+pub mod protocol {
+    pub use crate::protocol::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod shell {
+    pub use crate::shell::*;
+}
+
+pub mod storage {
+    pub use crate::storage::*;
+}
+
+pub mod topology {
+    pub use crate::ring::topology::*;
+}
+
+pub mod types {
+    pub use crate::types::*;
+}
+
+#[cfg(feature = "cli")]
+pub use crate::cluster::{check::probes::Probe, record::explain::EVENT_KINDS};
+pub use crate::ring::naive::NaiveRing;

@@ -1,0 +1,107 @@
+//! The two kinds of frame content, and the checks on them.
+
+use serde::{Deserialize, Serialize};
+
+use super::frame::{self, FrameContent, FrameError};
+use crate::protocol::agent::AgentMessage;
+use crate::protocol::election::ElectionMessage;
+use crate::protocol::envelope::{Body, Envelope};
+use crate::protocol::message::{Reply, Request};
+use crate::ring::topology::MAX_VOTERS;
+use crate::types::{MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_label};
+
+/// The addresses of the nodes: at most [`MAX_NODES`], ascending by node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PeerList(pub Vec<PeerAddr>);
+
+/// The address of one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PeerAddr {
+    /// The node's number.
+    pub node: NodeId,
+    /// The node's name: see [`check_label`].
+    pub label: String,
+    /// The address that it listens on, in 1 to [`MAX_ADDRESS_BYTES`] bytes. It is not parsed here.
+    pub address: String,
+    /// The time since which it listens there, by its own clock. The latest address wins.
+    pub since: Time,
+}
+
+/// The longest address, in bytes: room for a host name and a port.
+pub const MAX_ADDRESS_BYTES: usize = 255;
+
+impl Envelope {
+    /// Appends its frame to `into`.
+    ///
+    /// # Errors
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
+        frame::append(self, into)
+    }
+}
+
+impl PeerList {
+    /// Appends its frame to `into`.
+    ///
+    /// # Errors
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
+        frame::append(self, into)
+    }
+}
+
+impl FrameContent for Envelope {
+    const KIND: u8 = 1;
+    const MAX_BYTES: usize = frame::MAX_CONTENT_BYTES;
+
+    fn is_valid(&self) -> bool {
+        match &self.body {
+            Body::Request(request) => is_valid_request(request),
+            Body::Answer(Ok(Reply::Page { floors, .. })) => are_valid_floors(floors),
+            Body::Agent(AgentMessage::Election(ElectionMessage::Propose { former, .. })) => former.len() <= MAX_VOTERS,
+            Body::Answer(_) | Body::Agent(_) | Body::RolledBack { .. } => true,
+        }
+    }
+}
+
+impl FrameContent for PeerList {
+    const KIND: u8 = 2;
+    /// A full list in which every number, label and address is as long as it can be.
+    const MAX_BYTES: usize = 2 + MAX_NODES * (5 + 1 + 63 + 2 + MAX_ADDRESS_BYTES + 10);
+
+    fn is_valid(&self) -> bool {
+        self.0.len() <= MAX_NODES
+            && self.0.is_sorted_by(|one, next| one.node < next.node)
+            && self.0.iter().all(|peer| check_label(&peer.label).is_ok())
+            && self.0.iter().all(|peer| (1..=MAX_ADDRESS_BYTES).contains(&peer.address.len()))
+    }
+}
+
+fn is_valid_request(request: &Request) -> bool {
+    match request {
+        Request::Page { ranges, .. }
+        | Request::Promise { ranges, .. }
+        | Request::RaiseFloor { ranges, .. }
+        | Request::Discard { ranges, .. } => are_valid_ranges(ranges),
+        Request::Digest { groups, .. } => groups.iter().all(|ranges| are_valid_ranges(ranges)),
+        Request::Absorb { floors, .. } | Request::Sync { floors, .. } => are_valid_floors(floors),
+        Request::Put { .. }
+        | Request::Get { .. }
+        | Request::Version { .. }
+        | Request::Fence { .. }
+        | Request::Entries { .. }
+        | Request::Drop { .. }
+        | Request::Expire { .. }
+        | Request::Confirm { .. }
+        | Request::Restored { .. } => true,
+    }
+}
+
+/// Returns `true` if the ranges are ascending and disjoint.
+fn are_valid_ranges(ranges: &[TokenRange]) -> bool {
+    ranges.iter().all(|range| range.first <= range.last) && ranges.is_sorted_by(|one, next| one.last < next.first)
+}
+
+fn are_valid_floors(floors: &[RangeFloor]) -> bool {
+    floors.iter().all(|piece| piece.range.first <= piece.range.last && piece.floor <= piece.promised)
+}

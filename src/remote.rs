@@ -1,0 +1,319 @@
+//! `kvsim client`: the prompt's commands on live nodes.
+//!
+//! A request for a key goes to its primary. If that does not answer, it goes to the next node of the preference list,
+//! then to any other. A node that does not answer is reported once, and asked last for a while. A request for a key
+//! ends within twice the wait for one node, and at once on Ctrl-C.
+//!
+//! Any node can report the ring's members, and the client computes the tokens with the nodes' own
+//! [`Ring`](crate::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
+//! does not fit it. So it finds nodes that join later. With `--static` the peers are the whole ring, with one copy of
+//! each key, and only a key's owner is asked.
+//!
+//! # Caveats
+//! - A write that a node may have received before it fell silent is repeated at the next node, with a newer version.
+//!   That hides another client's write in between.
+//! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
+//!   key, and others may write meanwhile.
+//! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
+//!
+//! Tests: `client/tests.rs` against fake nodes, `tests/cli_client.rs` against real processes.
+
+mod admin;
+mod backend;
+mod flags;
+mod http;
+pub mod identity;
+mod key_scan;
+mod keys;
+mod routing_table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use serde_json::Value as Json;
+
+pub use self::flags::ClientFlags;
+use self::http::{HttpClient, NoResponse, NodeResponse};
+pub use self::http::{NodeRequest, agent_config};
+pub use self::identity::{Identity, is_node_address};
+use self::routing_table::RoutingTable;
+use crate::api::Error;
+use crate::api::error::unchanged;
+use crate::cluster::ClusterConfig;
+use crate::command::error::lines_are;
+use crate::command::render::counted;
+use crate::command::{Command, CommandError, ProgressFn, Response, alternative, execute};
+use crate::types::Time;
+
+/// A node that can be asked.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeAddr {
+    /// The name of the node.
+    pub label: String,
+    /// The address as `host:port`.
+    pub address: String,
+    /// The node that must answer there; `None` accepts any.
+    pub identity: Option<Identity>,
+}
+
+impl fmt::Display for NodeAddr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {} ({})", self.label, self.address)
+    }
+}
+
+/// A client of live nodes.
+#[derive(Debug)]
+pub struct LiveClient {
+    flags: ClientFlags,
+    /// Its levels, its timeout, and the virtual nodes of a static ring.
+    config: ClusterConfig,
+    http: HttpClient,
+    routing: RoutingTable,
+    /// The time at which the ring is fetched again; zero after an answer that did not fit it.
+    refresh_at: Time,
+    /// The addresses that did not answer, each with the time until which it is asked last.
+    silent: BTreeMap<String, Time>,
+    /// The nodes that did not answer the last listing of keys.
+    unlisted: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl LiveClient {
+    /// Asks the peers for the ring. Returns the client, and a line that describes the nodes it has reached.
+    ///
+    /// # Errors
+    /// E145 if no peer answers, or none knows a ring.
+    pub fn connect(flags: ClientFlags, config: ClusterConfig) -> Result<(LiveClient, String), Error> {
+        let (http, routing) = (HttpClient::new(), RoutingTable::of_peers(&flags.peers, config.vnodes));
+        let (silent, unlisted, notes) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut client = LiveClient { flags, config, http, routing, refresh_at: Time(0), silent, unlisted, notes };
+        client.fetch_first_ring()?;
+        let opening = client.opening();
+        Ok((client, opening))
+    }
+
+    /// Sets the flag that stops the running command.
+    pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
+        self.http.interrupt = interrupt;
+    }
+
+    /// Returns the names of the nodes.
+    pub fn nodes(&self) -> Vec<String> {
+        self.routing.labels()
+    }
+
+    /// Returns commands for a new user to try.
+    pub fn suggestions(&self) -> String {
+        let overview = if self.flags.is_static { "nodes" } else { "members" };
+        format!("Try put apple red, get apple or {overview}. help lists the commands.")
+    }
+
+    /// Returns the sentences for the user that have collected since the last call.
+    pub fn take_notes(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.notes)
+    }
+
+    /// Executes the command called `name`. Errors of the nodes keep their own text.
+    pub fn execute(&mut self, name: &'static str, command: Command, bar: ProgressFn) -> Result<Response, CommandError> {
+        if let Some(instead) = alternative(name) {
+            return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
+        }
+        if self.flags.is_static && ["members", "leader", "removenode", "repair"].contains(&name) {
+            let instead = "start the nodes with --join, and the client without --static";
+            return Err(CommandError::NotLive { command: name, of: "peers that do not know each other", instead });
+        }
+        self.refresh();
+        match execute(self, command, bar) {
+            // The session acts on these.
+            Ok(answer @ (Response::Exit | Response::Timing { .. })) => Ok(answer),
+            Ok(answer) => Ok(Response::Live(Box::new(answer))),
+            Err(error) => Err(if self.http.is_interrupted() { stopped(name, error) } else { error }),
+        }
+    }
+
+    /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
+    fn fetch_first_ring(&mut self) -> Result<(), Error> {
+        let peers = self.flags.peers.clone();
+        let pages = self.pages(&peers, "/ring");
+        if pages.iter().all(|(_, page)| page.is_none()) {
+            let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
+            return Err(unanswered(asked, "start them (kvsim node PORT), or list other nodes with --peers"));
+        }
+        let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
+        // Among several clusters, the first peer's counts.
+        let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
+        let foreign: Vec<bool> =
+            rings.iter().map(|ring| ring.as_ref().is_some_and(|it| it.cluster != cluster)).collect();
+        if self.flags.is_static {
+            let sizes = peers.iter().zip(&rings).filter_map(|(peer, ring)| Some((peer, ring.as_ref()?.members.len())));
+            self.notes.extend(sizes.filter(|(_, size)| *size > 1).map(|(peer, size)| not_static(peer, size)));
+        } else {
+            let newest = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster).max_by_key(|it| it.epoch);
+            let asked = format!("no reachable node has joined a ring (tried {})", addresses(&peers));
+            let remedy = "wait until they have joined, or list other nodes with --peers";
+            self.routing = newest.ok_or_else(|| unanswered(asked, remedy))?;
+        }
+        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+        let members = self.routing.nodes();
+        let member_at = |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
+        for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
+            self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
+        }
+        let mut separate = Vec::new();
+        for ((peer, page), is_foreign) in pages.iter().zip(foreign) {
+            if is_foreign && !self.flags.is_static {
+                separate.push(&*peer.label);
+            } else if page.is_some() && member_at(peer).is_none() {
+                self.notes.push(format!("{peer} is not in the ring, so it is not used"));
+            }
+        }
+        if let Some(member) = members.first().filter(|_| !separate.is_empty()) {
+            let (nodes, address) = (listed(&separate), &member.address);
+            self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
+            self.notes.push(format!(
+                "to make one cluster, start them with --join {address} and a new --data-dir; to spread keys over \
+                 separate nodes, run kvsim client --static"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
+    fn opening(&mut self) -> String {
+        let (pages, all) = (self.pages(&self.routing.nodes(), "/status"), self.routing.members.len());
+        let reached: Vec<&str> = pages.iter().filter(|(_, page)| page.is_some()).map(|(it, _)| &*it.label).collect();
+        let some_of = if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
+        let (nodes, copies) = (counted(all as u64, "node"), counted(self.routing.copies.into(), "replica"));
+        let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
+        let ring = match newest.and_then(|status| status["leader"].as_str()) {
+            _ if self.flags.is_static => "client-side ring".to_owned(),
+            Some(leader) => format!("leader {leader}"),
+            None => "no leader".to_owned(),
+        };
+        format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached))
+    }
+
+    /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
+    fn refresh(&mut self) {
+        if self.flags.is_static || self.http.now() < self.refresh_at {
+            return;
+        }
+        let members = self.routing.nodes();
+        let others = self.flags.peers.iter().filter(|peer| members.iter().all(|it| it.address != peer.address));
+        let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
+        nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
+        let fetch = |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
+        let mut rings = nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.json()));
+        if let Some(ring) = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch)
+        {
+            self.routing = ring;
+        }
+        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+    }
+
+    /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the nodes.
+    fn get_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
+        let requests = nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
+        let responses = self.http.send_all(requests.collect());
+        nodes.iter().zip(&responses).for_each(|(node, response)| _ = self.observe(node, response.as_ref().err()));
+        responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
+    }
+
+    /// Gets a page from each of `nodes`. A node that does not answer with a JSON object has none.
+    fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
+        let pages =
+            self.get_each(nodes, path).into_iter().map(|response| Some(response?.json()).filter(Json::is_object));
+        nodes.iter().cloned().zip(pages).collect()
+    }
+
+    /// Gets a page from every node. Fails with E145 if none answers.
+    fn all_pages(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<Json>)>, Error> {
+        let nodes = self.routing.nodes();
+        let pages = self.pages(&nodes, path);
+        if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
+            return Ok(pages);
+        }
+        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "restart the nodes: kvsim node PORT"))
+    }
+
+    /// Returns the node called `label`, or all nodes without a label.
+    fn select(&self, label: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
+        let Some(label) = label else { return Ok(self.routing.nodes()) };
+        let node = self.routing.nodes().into_iter().find(|node| node.label == label);
+        Ok(vec![node.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.nodes() })?])
+    }
+
+    /// Returns the longest wait for a node. It is short if the node did not answer last time.
+    fn timeout_for(&self, node: &NodeAddr) -> Time {
+        let timeout = Time(self.config.timeout.0.saturating_add(self.config.timeout.0 / 4));
+        if self.silent.contains_key(&node.address) { timeout.min(SHORT_TIMEOUT) } else { timeout }
+    }
+
+    /// Returns true if the node is to be asked last.
+    fn is_silent(&self, node: &NodeAddr) -> bool {
+        self.silent.get(&node.address).is_some_and(|until| self.http.now() < *until)
+    }
+
+    /// Records that a node has answered, or its `failure` to. Returns true if it has newly fallen silent.
+    fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
+        match failure {
+            None => drop(self.silent.remove(&node.address)),
+            Some(NoResponse::Stopped) => {}
+            Some(_) => {
+                self.refresh_at = Time(0);
+                return self.silent.insert(node.address.clone(), self.http.now().plus(SILENT_FOR)).is_none();
+            }
+        }
+        false
+    }
+}
+
+/// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
+fn stopped(command: &'static str, error: CommandError) -> CommandError {
+    let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
+    let holds = match error {
+        CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
+        CommandError::Cluster(Error::WriteUnanswered { .. }) => ": the command may or may not take effect".to_owned(),
+        CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
+        error => return error,
+    };
+    CommandError::Stopped { command, holds }
+}
+
+/// Returns E145.
+fn unanswered(asked: String, remedy: &str) -> Error {
+    Error::NoNodeAnswered { asked, remedy: remedy.to_owned() }
+}
+
+/// Returns the note on a peer of `--static` that is part of a cluster.
+fn not_static(node: &NodeAddr, members: usize) -> String {
+    format!("{node} is in a ring of {members} nodes: omit --static to use that ring")
+}
+
+fn addresses(nodes: &[NodeAddr]) -> String {
+    listed(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>())
+}
+
+/// Joins the first names with commas, and counts the rest.
+fn listed(names: &[&str]) -> String {
+    match names.split_at(MAX_LISTED.min(names.len())) {
+        (all, []) => all.join(", "),
+        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+    }
+}
+
+/// The interval at which the ring is fetched while commands come.
+const REFRESH_INTERVAL: Time = Time::SECOND;
+/// The wait for a node that did not answer last time, or that is only asked for the ring.
+const SHORT_TIMEOUT: Time = Time(250_000);
+/// The number of nodes that one refresh asks for the ring.
+const MAX_ASKED: usize = 3;
+/// The time for which a node that did not answer is asked last.
+const SILENT_FOR: Time = Time(5_000_000);
+/// The number of nodes that a message names one by one.
+const MAX_LISTED: usize = 8;

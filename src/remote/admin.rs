@@ -1,0 +1,116 @@
+//! Operators' commands. Any node passes them to the leader, and answers when they have ended.
+//!
+//! Ctrl-C ends the client's wait, not the command.
+
+use serde_json::Value as Json;
+
+use super::backend::{items, number};
+use super::http::{NoResponse, NodeRequest};
+use super::keys::percent_encoded;
+use super::{LiveClient, NodeAddr, unanswered};
+use crate::api::movement::MoveTracker;
+use crate::api::{Error, PairReport, RepairReport, RingChangeReport};
+use crate::command::{Backend, Response};
+use crate::protocol::ring_change::{Change, RepairStats};
+use crate::ring::topology::{Topology, TopologyRecord};
+use crate::types::Time;
+
+impl LiveClient {
+    /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
+    pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<Response, Error> {
+        let started = self.http.now();
+        labels.iter().try_for_each(|label| self.select(Some(label)).map(drop))?;
+        if labels.len() != 1
+            && let Some(node) = self.reachable()?.into_iter().find(|node| labels.contains(&node.label))
+        {
+            return Err(Error::LeavingNodeUp { label: node.label });
+        }
+        // A failed count must not keep a node in the ring.
+        let stored = self.stored_keys().ok();
+        let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
+        let path = format!("/members/{}/remove?force={force}", encoded.join(","));
+        let result = self.post_to_any(&path, labels.first().map(String::as_str))?;
+        let (pairs, notes) = (pairs_of(&result), strings(&result, "notes"));
+        self.refresh_at = Time(0);
+        let took = self.http.now().since(started);
+        // The report compares what the nodes have moved with the ring and the keys before the removal.
+        let (before, empty) = (self.routing.members.clone(), Topology::empty(self.routing.copies, self.config.vnodes));
+        let topology = |members| Topology::new(TopologyRecord { members, ..empty.record().clone() });
+        let (left, rest): (Vec<_>, _) = before.iter().cloned().partition(|it| labels.contains(&it.label.to_string()));
+        let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
+        let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
+        let Some((tracker, stored)) = tracker.zip(stored) else {
+            return Ok(Response::Removed { nodes: labels, pairs, notes, took });
+        };
+        let mut report =
+            RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
+        report.notes.extend(notes);
+        Ok(Response::NodeRemoved(report))
+    }
+
+    /// Runs anti-entropy: the replicas of every range are compared and made equal.
+    pub(super) fn repair(&mut self) -> Result<Response, Error> {
+        let (started, result) = (self.http.now(), self.post_to_any("/repair", None)?);
+        let [digests, tombstones, dropped] = ["digests", "tombstones", "dropped"].map(|name| number(&result, name));
+        let left_out = strings(&result, "left_out");
+        let (compared, took) =
+            (RepairStats { groups: 0, digests, tombstones, dropped }, self.http.now().since(started));
+        Ok(Response::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
+    }
+
+    /// Deletes every key. The peers of a static ring are cleared one by one.
+    pub(super) fn clear(&mut self) -> Result<Response, Error> {
+        let cleared = Response::Cleared(self.key_count()?);
+        if !self.flags.is_static {
+            return self.post_to_any("/clear", None).map(|_| cleared);
+        }
+        // All or nothing, as far as that can be known beforehand.
+        if let Some((peer, _)) = self.all_pages("/status")?.iter().find(|(_, page)| page.is_none()) {
+            return Err(unanswered(format!("{peer} does not answer: nothing was changed"), "start it again"));
+        }
+        for (done, peer) in self.routing.nodes().iter().enumerate() {
+            self.post(peer, "/clear").map_err(|error| after(&self.nodes()[..done], error))?;
+        }
+        Ok(cleared)
+    }
+
+    /// Returns the nodes that answer now, at least one.
+    fn reachable(&mut self) -> Result<Vec<NodeAddr>, Error> {
+        Ok(self.all_pages("/status")?.into_iter().filter_map(|(node, page)| page.map(|_| node)).collect())
+    }
+
+    /// Posts a command to a node that answers now; to the `leaving` node only if no other does.
+    fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<Json, Error> {
+        let node = self.reachable()?.into_iter().min_by_key(|node| Some(&*node.label) == leaving);
+        self.post(&node.ok_or(Error::NoNodes)?, path)
+    }
+
+    fn post(&self, node: &NodeAddr, path: &str) -> Result<Json, Error> {
+        match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
+            // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
+            Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
+            Ok(response) => response.into_json(),
+            Err(it @ NoResponse::Unreached(_)) => {
+                Err(unanswered(it.describe(node) + ": nothing was changed", "try again"))
+            }
+            Err(failure) => Err(Error::WriteUnanswered { asked: failure.describe(node) }),
+        }
+    }
+}
+
+/// Adds to an error the nodes for which the command was `done` before it.
+fn after(done: &[String], error: Error) -> Error {
+    let text = format!("{error} (already done: {})", done.join(" and "));
+    if done.is_empty() { error } else { Error::Relayed { text } }
+}
+
+fn pairs_of(result: &Json) -> Vec<PairReport> {
+    serde_json::from_value(result["pairs"].clone()).unwrap_or_default()
+}
+
+fn strings(result: &Json, name: &str) -> Vec<String> {
+    items(result, name).filter_map(Json::as_str).map(str::to_owned).collect()
+}
+
+/// The longest wait for a ring change.
+const CHANGE_TIMEOUT: Time = Time(125_000_000);

@@ -1,0 +1,298 @@
+//! Live nodes as a [`Backend`].
+//!
+//! A request has its answer as soon as it is started, since the client blocks. For a report, all nodes are asked for
+//! their pages at once, and a node that does not answer counts as down.
+
+use serde_json::Value as Json;
+
+use super::routing_table::cluster_of;
+use super::{LiveClient, NodeAddr};
+use crate::api::{
+    AdminCommand, ChangeUnderWay, Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason,
+    NodeReport, NodeStatus, OpReport, OperationCounts, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport,
+    StoredKeys, VoterReport,
+};
+use crate::command::backend::{Backend, BackendReply, BackendRequest};
+use crate::command::response::NodeCounters;
+use crate::command::{CommandError, Response};
+use crate::storage::directory::node_uid;
+use crate::types::{Epoch, Key, Levels, MAX_VALUE_CAP, NodeId, Time};
+
+impl Backend for LiveClient {
+    type Pending = Option<Result<BackendReply, Error>>;
+
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error> {
+        let written = |report| BackendReply::Operation(OpReport::Written(report));
+        Ok(Some(match request {
+            BackendRequest::Get(key, options) => {
+                self.get(key, options).map(OpReport::Read).map(BackendReply::Operation)
+            }
+            BackendRequest::Put(key, value, options) => self.write(key, Some(value), options).map(written),
+            BackendRequest::Delete(key, options) => self.write(key, None, options).map(written),
+            BackendRequest::Admin(command) => self.administer(command).map(BackendReply::Done),
+        }))
+    }
+
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>> {
+        pending.take()
+    }
+
+    fn must_stop(&mut self) -> bool {
+        self.http.is_interrupted()
+    }
+
+    /// Returns `None`, since each node has its own clock.
+    fn time(&mut self) -> Option<Time> {
+        None
+    }
+
+    /// Returns the highest limit that a node can have. Each node checks its own.
+    fn max_value(&mut self) -> usize {
+        MAX_VALUE_CAP
+    }
+
+    fn base_vnodes(&mut self) -> u16 {
+        self.config.vnodes
+    }
+
+    fn levels(&mut self) -> Levels {
+        self.config.levels
+    }
+
+    fn set_levels(&mut self, levels: Levels) {
+        self.config.levels = levels;
+    }
+
+    fn key_list(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(self.list(node)?.visible())
+    }
+
+    fn key_count(&mut self) -> Result<u64, Error> {
+        Ok(self.key_list(None)?.len() as u64)
+    }
+
+    fn nodes_not_asked(&mut self) -> Vec<String> {
+        self.unlisted.clone()
+    }
+
+    fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
+        Ok(self.routing.locate(&Key::new(key)?))
+    }
+
+    fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
+        let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
+        Err(CommandError::NotLive { command: "show KEY", of: "live nodes", instead })
+    }
+
+    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
+        Ok(self.all_pages("/status")?.iter().map(|(node, status)| self.node_report(node, status.as_ref())).collect())
+    }
+
+    /// Lists all keys, so it takes O(keys).
+    fn stats_report(&mut self) -> Result<StatsReport, Error> {
+        let (nodes, counters, stored) = (self.node_reports()?, self.counters()?, self.stored_keys()?);
+        // The report itself names the nodes that are down.
+        self.notes.clear();
+        let nodes = nodes.into_iter().filter_map(|node| {
+            let own = counters.iter().find(|counters| counters.id == node.id);
+            let (cache_hits, cache_misses) = own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
+            Some((self.routing.member(&node.id)?.id, NodeReport { cache_hits, cache_misses, ..node }))
+        });
+        let sum = |count: fn(&OperationCounts) -> u64| counters.iter().map(|node| count(&node.operations)).sum();
+        let all =
+            operations([sum(|it| it.ok), sum(|it| it.failed), sum(|it| it.indeterminate), sum(|it| it.in_flight)]);
+        Ok(StatsReport::of(nodes, &stored, &self.routing.ring, all))
+    }
+
+    fn status_reports(&mut self, seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
+        if let Some(label) = seen_by {
+            return self.status_seen_by(label);
+        }
+        let (pages, ring) = (self.all_pages("/status")?, self.ring_report());
+        self.notes.extend(self.routing.change.iter().map(|stage| format!("a ring change is in progress: {stage}")));
+        let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
+        let reports = pages.iter().filter_map(|(node, status)| {
+            // Each peer of a static ring is a cluster of its own.
+            let cluster = status.as_ref().and_then(cluster_of).or(any_cluster).unwrap_or_default();
+            let host_id = node_uid(cluster, &node.label, self.routing.member(&node.label)?.id);
+            Some(StatusReport::of(host_id, self.node_report(node, status.as_ref()), &ring))
+        });
+        Ok(reports.collect())
+    }
+
+    fn ring_report(&mut self) -> RingReport {
+        RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
+    }
+
+    /// Returns `None`: `status` mentions a running change in a note instead.
+    fn running_change(&mut self) -> Option<ChangeUnderWay> {
+        None
+    }
+
+    fn metrics_report(&mut self) -> Result<Response, Error> {
+        self.counters().map(Response::NodeCounters)
+    }
+
+    fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+        let nodes = self.select(seen_by)?;
+        let (mut members, mut leaders, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        for ((node, view), (_, status)) in self.pages(&nodes, "/members").into_iter().zip(self.pages(&nodes, "/status"))
+        {
+            let (Some(view), Some(status)) = (view, status) else {
+                if seen_by.is_some() || self.http.is_interrupted() {
+                    return Err(Error::NodeDown { label: node.label });
+                }
+                notes.push(format!("{node} does not answer"));
+                continue;
+            };
+            leaders.push(leader_view(&node, &status));
+            members.extend(items(&view, "members").map(|member| MemberViewReport {
+                id: label(member),
+                state: member_state(member),
+                phi: member["phi"].as_f64().unwrap_or_default(),
+                incarnation: number(member, "incarnation"),
+                epoch: Epoch(number(member, "epoch")),
+                as_seen_by: node.label.clone(),
+            }));
+        }
+        members.sort_by(|one, other| (&one.id, &one.as_seen_by).cmp(&(&other.id, &other.as_seen_by)));
+        Ok(MembersReport { members, leaders, seen_by: seen_by.map(str::to_owned), notes })
+    }
+
+    /// Reports the leader of the newest term that any node knows a leader of.
+    fn leader_report(&mut self) -> Result<LeaderReport, Error> {
+        let pages = self.all_pages("/status")?;
+        let views: Vec<_> =
+            pages.iter().filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?))).collect();
+        let newest = views.iter().filter(|view| view.leader.is_some()).max_by_key(|view| view.term);
+        let leader = newest.and_then(|view| view.leader.clone());
+        let term = views.iter().map(|view| view.term).max().unwrap_or_default();
+        let (agreeing, others): (Vec<_>, _) = views.into_iter().partition(|view| view.leader == leader);
+        let members = self.all_pages("/members")?.into_iter().find_map(|(_, page)| page).unwrap_or_default();
+        let voters = items(&members, "members").filter(|member| member["voter"] == true);
+        let voters = voters.map(|voter| VoterReport { id: label(voter), state: member_state(voter) }).collect();
+        let absence = leader.is_none().then(|| NoLeaderReason {
+            why: "no reachable node knows a leader".to_owned(),
+            remedy: "restart nodes until a majority of the voters is up".to_owned(),
+        });
+        let (epoch, known_to) = (self.routing.epoch, agreeing.into_iter().map(|view| view.node).collect());
+        Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })
+    }
+}
+
+impl LiveClient {
+    fn administer(&mut self, command: AdminCommand) -> Result<Response, Error> {
+        match command {
+            AdminCommand::RemoveNodes { labels, force } => self.remove(labels, force),
+            AdminCommand::Repair => self.repair(),
+            AdminCommand::ClearData => self.clear(),
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
+                unreachable!("processes are started by hand")
+            }
+        }
+    }
+
+    /// Lists the keys of the nodes that answer, and counts their copies. Takes O(keys).
+    pub(super) fn stored_keys(&mut self) -> Result<StoredKeys, Error> {
+        let merged = self.list(None)?;
+        let copies =
+            merged.copies.iter().filter_map(|(it, count)| Some((self.routing.member(it)?.id, *count))).collect();
+        Ok(StoredKeys { copies, keys: merged.visible().iter().filter_map(|key| Key::new(key).ok()).collect() })
+    }
+
+    /// Returns the report of a node from its page `/status`. Without the page it is down.
+    fn node_report(&self, node: &NodeAddr, status: Option<&Json>) -> NodeReport {
+        let Some(status) = status else { return self.bare_report(&node.label, "down") };
+        let state =
+            ["joining", "recovering", "read-only", "stopped"].into_iter().find(|state| status["state"] == *state);
+        let [log_bytes, tombstones] = ["log_bytes", "tombstones"].map(|name| number(status, name));
+        NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state.unwrap_or("up")) }
+    }
+
+    fn bare_report(&self, label: &str, state: &'static str) -> NodeReport {
+        NodeReport::of(label.to_owned(), state, self.routing.member(label).map_or(0, |member| member.vnodes), None)
+    }
+
+    /// Returns the counters of each node that answers.
+    fn counters(&mut self) -> Result<Vec<NodeCounters>, Error> {
+        let (was_silent, mut all) = (self.silent.clone(), Vec::new());
+        let metrics = self.get_each(&self.routing.nodes(), "/metrics");
+        for ((node, status), metrics) in self.all_pages("/status")?.into_iter().zip(metrics) {
+            let (Some(status), Some(metrics)) = (status, metrics) else {
+                self.notes.extend((!was_silent.contains_key(&node.address)).then(|| format!("{node} does not answer")));
+                continue;
+            };
+            let [cache_hits, cache_misses] = ["cache", "log"].map(|source| replica_reads(&metrics.body, source));
+            let [ok, failed, unknown] = ["ok", "failed", "indeterminate"].map(|it| number(&status["operations"], it));
+            let [hints, tombstones, log_bytes] = ["hints", "tombstones", "log_bytes"].map(|name| number(&status, name));
+            let operations = operations([ok, failed, unknown, number(&status, "in_flight")]);
+            all.push(NodeCounters {
+                id: node.label,
+                operations,
+                cache_hits,
+                cache_misses,
+                hints,
+                tombstones,
+                log_bytes,
+            });
+        }
+        Ok(all)
+    }
+
+    /// Returns the members as one node sees them through gossip.
+    fn status_seen_by(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
+        let (node, ring) = (self.select(Some(label))?, self.ring_report());
+        let [Some(view), Some(status)] = ["/members", "/status"].map(|path| self.pages(&node, path).pop()?.1) else {
+            return Err(Error::NodeDown { label: label.to_owned() });
+        };
+        let report = |member: &Json| {
+            let (id, label) = (u32::try_from(member["number"].as_u64()?).ok()?, member["node"].as_str()?);
+            let host_id = node_uid(cluster_of(&status).unwrap_or_default(), label, NodeId(id));
+            let vitality = match member_state(member) {
+                "up" => NodeStatus::Up,
+                "suspect" => NodeStatus::Unknown,
+                _ => NodeStatus::Down,
+            };
+            let node = self.bare_report(label, if member["in_ring"] == true { "up" } else { "joining" });
+            Some(StatusReport { vitality, ..StatusReport::of(host_id, node, &ring) })
+        };
+        let mut reports: Vec<StatusReport> = items(&view, "members").filter_map(report).collect();
+        reports.sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(reports)
+    }
+}
+
+fn operations([ok, failed, indeterminate, in_flight]: [u64; 4]) -> OperationCounts {
+    OperationCounts { issued: ok + failed + indeterminate + in_flight, ok, failed, indeterminate, in_flight }
+}
+
+fn leader_view(node: &NodeAddr, status: &Json) -> LeaderView {
+    let leader = status["leader"].as_str().map(str::to_owned);
+    LeaderView { node: node.label.clone(), leader, term: number(status, "term") }
+}
+
+/// Returns the name of an item of `/members`.
+fn label(member: &Json) -> String {
+    member["node"].as_str().unwrap_or("?").to_owned()
+}
+
+/// Returns the state of an item of `/members`, as the prompt calls it.
+fn member_state(member: &Json) -> &'static str {
+    ["up", "suspect", "left"].into_iter().find(|state| member["standing"] == *state).unwrap_or("down")
+}
+
+/// Returns a number of a page; 0 if it is missing.
+pub fn number(page: &Json, name: &str) -> u64 {
+    page[name].as_u64().unwrap_or_default()
+}
+
+/// Returns the items of a list of a page; none if it is missing.
+pub fn items<'a>(page: &'a Json, name: &str) -> impl Iterator<Item = &'a Json> {
+    page[name].as_array().into_iter().flatten()
+}
+
+/// Finds the number of reads from `source` in a node's metrics.
+fn replica_reads(metrics: &[u8], source: &str) -> u64 {
+    let name = format!("kvsim_replica_reads_total{{from=\"{source}\"}}");
+    String::from_utf8_lossy(metrics).lines().find_map(|line| line.strip_prefix(&name)?.trim().parse().ok()).unwrap_or(0)
+}

@@ -1,0 +1,197 @@
+//! HTTP requests to nodes. Each has its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
+//!
+//! A thread whose response is no longer awaited ends with its connection, at the latest after [`MAX_DURATION`].
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::channel;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::Value as Json;
+use ureq::Agent;
+use ureq::config::ConfigBuilder;
+use ureq::http::{HeaderMap, Request};
+use ureq::typestate::AgentScope;
+
+use super::NodeAddr;
+use crate::api::Error;
+use crate::remote::Identity;
+use crate::types::Time;
+use crate::types::clock::time::MonotonicClock;
+
+/// An HTTP request to a node.
+#[derive(Clone)]
+pub struct NodeRequest {
+    pub method: &'static str,
+    pub path: String,
+    pub body: Vec<u8>,
+}
+
+impl NodeRequest {
+    /// Returns a request without a body.
+    pub fn new(method: &'static str, path: &str) -> NodeRequest {
+        NodeRequest { method, path: path.to_owned(), body: Vec::new() }
+    }
+
+    /// Sends the request for `node` to `address`, and blocks until the response is there.
+    pub fn send(&self, agent: &Agent, address: &str, node: Option<Identity>) -> Result<NodeResponse, ureq::Error> {
+        let request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
+        let request =
+            node.into_iter().flat_map(Identity::headers).fold(request, |it, (name, value)| it.header(name, value));
+        let (head, mut body) = agent.run(request.body(&self.body)?)?.into_parts();
+        let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
+        Ok(NodeResponse { status: head.status.as_u16(), headers: head.headers, body })
+    }
+}
+
+pub struct NodeResponse {
+    pub status: u16,
+    headers: HeaderMap,
+    pub body: Vec<u8>,
+}
+
+impl NodeResponse {
+    /// Returns the value of a header field; empty if it is missing.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    /// Returns true if `node` has sent it, or if no node was expected.
+    pub fn is_from(&self, node: Option<Identity>) -> bool {
+        node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
+    }
+
+    /// Returns the body as JSON; null if it is none.
+    pub fn json(&self) -> Json {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+
+    pub fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// Returns the code of an error; empty if it has none.
+    pub fn code(&self) -> String {
+        self.json()["code"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// Returns the error that the response reports, in the node's words.
+    pub fn error(&self) -> Error {
+        let message = self.json()["message"].as_str().map_or(format!("HTTP status {}", self.status), str::to_owned);
+        Error::Relayed { text: format!("{} {message}", self.code()).trim_start().to_owned() }
+    }
+
+    /// Returns the body of a successful response as JSON, or else its error.
+    pub fn into_json(self) -> Result<Json, Error> {
+        if self.is_success() { Ok(self.json()) } else { Err(self.error()) }
+    }
+}
+
+/// The reason why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum NoResponse {
+    /// The request has not reached the node.
+    #[error("{0}")]
+    Unreached(String),
+    /// The node may have received the request.
+    #[error("{0}")]
+    Unsure(String),
+    #[error("a different node is listening at that address")]
+    OtherNode,
+    #[error("the command was stopped")]
+    Stopped,
+}
+
+impl NoResponse {
+    /// Returns a clause about the failure of `node`.
+    pub fn describe(&self, node: &NodeAddr) -> String {
+        format!("{node} does not answer: {self}")
+    }
+}
+
+/// Sends requests, and waits for them until a timeout or Ctrl-C.
+#[derive(Debug)]
+pub struct HttpClient {
+    agent: Agent,
+    clock: MonotonicClock,
+    pub interrupt: Arc<AtomicBool>,
+}
+
+impl HttpClient {
+    pub fn new() -> HttpClient {
+        HttpClient { agent: new_agent(), clock: MonotonicClock::start(), interrupt: Arc::default() }
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        self.interrupt.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time on a monotonic clock.
+    pub fn now(&self) -> Time {
+        self.clock.now()
+    }
+
+    pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Time) -> Result<NodeResponse, NoResponse> {
+        self.send_all(vec![(node, request, timeout)]).swap_remove(0)
+    }
+
+    /// Sends all requests at once, each with its timeout. Returns the results in the order of the requests.
+    pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
+        let (started, (sender, receiver), mut waiting) = (self.now(), channel(), Vec::new());
+        for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
+            waiting.push((started.plus(timeout), None));
+            let (sender, agent, node) = (sender.clone(), self.agent.clone(), node.clone());
+            if !self.is_interrupted() {
+                thread::spawn(move || drop(sender.send((index, send_with_retry(&agent, &node, &request)))));
+            }
+        }
+        while let Some(&(deadline, _)) = waiting.iter().filter(|(_, result)| result.is_none()).max_by_key(|it| it.0)
+            && self.now() < deadline
+            && !self.is_interrupted()
+        {
+            let wait = Duration::from_micros(deadline.since(self.now()).min(INTERRUPT_CHECK).0);
+            receiver.recv_timeout(wait).into_iter().for_each(|(index, result)| waiting[index].1 = Some(result));
+        }
+        let late =
+            || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
+        waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
+    }
+}
+
+fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
+    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
+    let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
+    let response = match send(agent) {
+        // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
+        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => send(&new_agent()),
+        response => response,
+    };
+    Err(match response {
+        Ok(response) if response.is_from(node.identity) => return Ok(response),
+        Ok(_) => NoResponse::OtherNode,
+        Err(Io(io)) if io.kind() == ErrorKind::ConnectionRefused => NoResponse::Unreached("connection refused".into()),
+        Err(error @ (HostNotFound | ConnectionFailed | BadUri(_))) => NoResponse::Unreached(error.to_string()),
+        Err(Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
+        Err(error) => NoResponse::Unsure(error.to_string()),
+    })
+}
+
+fn new_agent() -> Agent {
+    agent_config().timeout_global(Some(MAX_DURATION)).build().into()
+}
+
+/// Returns the settings of every HTTP client. It goes straight to the node: a proxy from the environment would not reach
+/// this machine's loopback, and must not see the data.
+pub fn agent_config() -> ConfigBuilder<AgentScope> {
+    Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
+}
+
+const TOO_LATE: &str = "timed out";
+/// The interval at which a waiting client checks for Ctrl-C.
+const INTERRUPT_CHECK: Time = Time(20_000);
+/// The limit of any request: more than a ring change may take.
+const MAX_DURATION: Duration = Duration::from_secs(130);
+/// The limit of a response: room for the largest value, or for a page of keys.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;

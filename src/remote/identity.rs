@@ -1,0 +1,63 @@
+//! The identity of a node. A request names the node that it is for, and a response names the node that it is from, because
+//! another node may have taken over the address.
+
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+
+use crate::types::NodeId;
+
+/// A node of a cluster, wherever it listens.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Identity {
+    /// The cluster's number.
+    pub cluster: u64,
+    /// The node's number; `None` stands for any node of the cluster.
+    pub node: Option<NodeId>,
+}
+
+impl Identity {
+    /// Returns the identity that the headers name, if they name a valid one.
+    pub fn from_headers(headers: &HeaderMap) -> Option<Identity> {
+        let text = |name| headers.get(name)?.to_str().ok();
+        let node = text(NODE).map(str::parse).transpose().ok()?;
+        Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
+    }
+
+    /// Returns the headers that name this identity.
+    pub fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
+        let cluster = HeaderValue::try_from(format!("{:016x}", self.cluster)).map(|digits| (CLUSTER, digits));
+        cluster.into_iter().chain(self.node.map(|node| (NODE, node.0.into()))).collect()
+    }
+
+    /// Returns true if a request for `wanted` is for this node.
+    pub fn matches(self, wanted: Identity) -> bool {
+        self.cluster == wanted.cluster && (wanted.node.is_none() || wanted.node == self.node)
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.node {
+            Some(node) => write!(f, "node {} of cluster {:016x}", node.0, self.cluster),
+            None => write!(f, "a node of cluster {:016x}", self.cluster),
+        }
+    }
+}
+
+/// Returns true if a node can listen at `address`: `127.0.0.1:PORT`. No other address that kvsim receives is used.
+pub fn is_node_address(address: &str) -> bool {
+    address.parse::<SocketAddrV4>().is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
+}
+
+/// Parses exactly 16 hexadecimal digits.
+fn cluster_number(text: &str) -> Option<u64> {
+    let is_whole = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    u64::from_str_radix(text, 16).ok().filter(|_| is_whole)
+}
+
+/// Names the cluster, by 16 hexadecimal digits.
+pub const CLUSTER: HeaderName = HeaderName::from_static("kvsim-cluster");
+/// Names the node, by its number.
+pub const NODE: HeaderName = HeaderName::from_static("kvsim-node");

@@ -1,0 +1,149 @@
+//! Requests for keys: the nodes that they go to, and the reports that their responses give.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+
+use super::http::{NoResponse, NodeRequest, NodeResponse};
+use super::{LiveClient, NodeAddr, not_static, unanswered};
+use crate::api::error::unchanged;
+use crate::api::{Error, ReadReport, RequestOptions, WriteReport};
+use crate::types::{Key, NodeId, Time, Version};
+
+impl LiveClient {
+    pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+        let (node, response, took) = self.send_for_key("GET", &Key::new(key)?, Vec::new(), options)?;
+        let is_absent = response.status == 404 && response.code().is_empty();
+        if !response.is_success() && !is_absent {
+            return Err(response.error());
+        }
+        let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
+        let (version, value) = (parse_version(response.header("etag")), (!is_absent).then(|| response.body.into()));
+        Ok(ReadReport { key: key.to_vec(), version, value, replicas, acks, needed, took, ..ReadReport::default() })
+    }
+
+    /// Puts a value, or deletes the key if there is none.
+    pub(super) fn write(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        options: &RequestOptions,
+    ) -> Result<WriteReport, Error> {
+        let (method, body) = value.map_or(("DELETE", Vec::new()), |value| ("PUT", value.to_vec()));
+        let (node, response, took) = self.send_for_key(method, &Key::new(key)?, body, options)?;
+        let version = parse_version(response.header("etag")).unwrap_or(Version::ZERO);
+        if !response.is_success() {
+            return Err(response.error());
+        }
+        let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
+        let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
+        let unreachable = silent.map(|node| (node.label, "down".into())).collect();
+        let (key, existed) = (key.to_vec(), value.is_some() || response.json()["existed"] != false);
+        Ok(WriteReport {
+            key,
+            replicas,
+            acks,
+            unreachable,
+            needed,
+            version,
+            existed,
+            took,
+            newer: None,
+            hinted: vec![],
+        })
+    }
+
+    /// Asks the key's primary, then the others, until one answers. Returns that node, its response and the time taken.
+    fn send_for_key(
+        &mut self,
+        method: &'static str,
+        key: &Key,
+        body: Vec<u8>,
+        options: &RequestOptions,
+    ) -> Result<(NodeAddr, NodeResponse, Time), Error> {
+        let (levels, Time(timeout), is_write) = (self.config.levels, self.config.timeout, method != "GET");
+        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read }).name();
+        let ttl = options.ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
+        let path = format!("/kv/{}?consistency={level}&timeout={timeout}us{ttl}", percent_encoded(key.bytes()));
+        let (request, started) = (NodeRequest { method, path, body }, self.http.now());
+        let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));
+        let (mut failures, mut newly_silent, mut is_unsure) = (Vec::new(), Vec::new(), false);
+        for node in self.route(key, options.via.as_deref())? {
+            let left = deadline.since(self.http.now());
+            if left == Time(0) || self.http.is_interrupted() {
+                break;
+            }
+            match self.http.send(&node, request.clone(), self.timeout_for(&node).min(left)) {
+                // The node is about to stop, or has yet to join. It has changed nothing, and another may do better.
+                Ok(response) if response.status >= 500 && matches!(&*response.code(), "KV-E135" | "KV-E203") => {
+                    failures.push(NoResponse::Unreached(response.error().to_string()).describe(&node));
+                }
+                Ok(response) => {
+                    self.observe(&node, None);
+                    self.notes.extend(newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)));
+                    return Ok((node, response, self.http.now().since(started)));
+                }
+                Err(failure) => {
+                    let why = if let NoResponse::OtherNode = failure { format!(" ({failure})") } else { String::new() };
+                    newly_silent
+                        .extend(self.observe(&node, Some(&failure)).then(|| format!("{node} does not answer{why}")));
+                    is_unsure |= matches!(failure, NoResponse::Unsure(_) | NoResponse::Stopped);
+                    failures.push(failure.describe(&node));
+                }
+            }
+        }
+        let asked = if failures.is_empty() { "there is no node to ask".to_owned() } else { failures.join("; ") };
+        let remedy = match self.flags.is_static {
+            _ if is_write && is_unsure => return Err(Error::WriteUnanswered { asked }),
+            true => "start it again (keys on the other nodes are still available)",
+            false => "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up",
+        };
+        Err(unanswered(asked + unchanged(is_write), remedy))
+    }
+
+    /// Returns the nodes to ask for a key, in order.
+    fn route(&self, key: &Key, via: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
+        let owners: Vec<NodeAddr> = self.routing.owners(key).filter_map(|owner| self.routing.node(owner)).collect();
+        // In a static ring, a value that another node stored would not be found again.
+        if self.flags.is_static {
+            return Ok(owners);
+        }
+        let mut route = self.select(via)?;
+        route.sort_by_key(|node| (self.is_silent(node), owners.iter().position(|it| it == node).unwrap_or(usize::MAX)));
+        Ok(route)
+    }
+
+    /// Returns the key's replicas, those that answered, and how many had to, according to the response of `node`.
+    fn quorum_info(
+        &mut self,
+        key: &Key,
+        node: &NodeAddr,
+        response: &NodeResponse,
+    ) -> (Vec<String>, Vec<String>, usize) {
+        let labels = |name| response.header(name).split(',').map(str::trim).filter(|label| !label.is_empty());
+        let [replicas, acks] = ["kvsim-replicas", "kvsim-acks"].map(|it| Vec::from_iter(labels(it).map(str::to_owned)));
+        let needed = response.header("kvsim-needed").parse().unwrap_or_default();
+        if !self.flags.is_static {
+            if replicas != self.routing.locate(key).replicas {
+                self.refresh_at = Time(0);
+            }
+        } else if replicas.len() < 2 {
+            // A static ring is the client's own, and so are the names in it.
+            return (vec![node.label.clone()], vec![node.label.clone()], needed);
+        } else if !self.notes.contains(&not_static(node, replicas.len())) {
+            self.notes.push(not_static(node, replicas.len()));
+        }
+        (replicas, acks, needed)
+    }
+}
+
+/// Parses `time.coordinator.counter`, which may be in quotes as in an ETag.
+pub fn parse_version(text: &str) -> Option<Version> {
+    let mut parts = text.trim_matches('"').splitn(3, '.');
+    let (time, coordinator) = (Time(parts.next()?.parse().ok()?), NodeId(parts.next()?.parse().ok()?));
+    Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
+}
+
+/// Encodes bytes for a path or a query.
+pub fn percent_encoded(bytes: &[u8]) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');
+    percent_encode(bytes, ESCAPED).to_string()
+}

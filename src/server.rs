@@ -1,0 +1,50 @@
+//! The servers that other programs talk to, and a client for them.
+//!
+//! - [`node`]: one node of a cluster as a process of its own, and [`client`], which talks to such nodes.
+//! - [`redis`]: a whole cluster in one process, behind the Redis protocol.
+//! - [`http`]: the HTTP server of both, in front of a [`service::Service`].
+//!
+//! Tests: the `tests` beside each module; `tests/processes.rs` and `tests/cli_client.rs` (nodes and client), `tests/redis_*.rs`,
+//! `tests/cli_ui.rs`.
+
+pub mod http;
+mod limits;
+pub mod node;
+mod prometheus;
+pub mod redis;
+pub mod service;
+
+use std::io;
+
+/// The signals that ask the process to end. They are caught once this exists; before that, they kill the process.
+struct Termination {
+    #[cfg(unix)]
+    signals: (tokio::signal::unix::Signal, tokio::signal::unix::Signal),
+    #[cfg(windows)]
+    signals: (tokio::signal::windows::CtrlC, tokio::signal::windows::CtrlBreak),
+}
+
+impl Termination {
+    /// Starts to catch the signals. Must be called within a tokio runtime.
+    #[cfg(unix)]
+    fn catch() -> io::Result<Termination> {
+        use tokio::signal::unix::{SignalKind, signal};
+        Ok(Termination { signals: (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?) })
+    }
+
+    /// Starts to catch the signals. Must be called within a tokio runtime.
+    #[cfg(windows)]
+    fn catch() -> io::Result<Termination> {
+        use tokio::signal::windows::{ctrl_break, ctrl_c};
+        Ok(Termination { signals: (ctrl_c()?, ctrl_break()?) })
+    }
+
+    /// Waits for one of the signals.
+    async fn wait(mut self) {
+        let (interrupt, stop) = &mut self.signals;
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = stop.recv() => {}
+        }
+    }
+}

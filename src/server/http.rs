@@ -1,0 +1,279 @@
+//! The HTTP server of a node, or of a whole cluster in one process, for programs and people on this machine.
+//!
+//! | request | answer |
+//! |---|---|
+//! | `GET`, `HEAD /kv/KEY?consistency=quorum&timeout=1s` | 200 with the bytes of the value and its version as `ETag`; 304; 404 |
+//! | `PUT`, `POST /kv/KEY?ttl=5s&consistency=all&timeout=1s` | 200 `{"version":..}`: the body is stored as it is |
+//! | `DELETE /kv/KEY?consistency=one&timeout=1s` | 200 `{"existed":true,"version":..}` |
+//! | `GET /status`, `/ring`, `/members` | 200 with JSON |
+//! | `GET /`, `/updates` | the page for a browser; the present state, as one server-sent event |
+//! | `GET /healthz` | 200 `ok`, or 503 |
+//! | `GET /metrics` | 200, for Prometheus |
+//! | `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true` | 200 with JSON |
+//! | `GET /keys?after=KEY&limit=N` | 200 with JSON: a page of the node's own table |
+//! | `POST /repair` | 200 with JSON; 503 with the same and an error, if it has left nodes out |
+//! | `POST /clear` | 200 with JSON |
+//! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone, at a node alone |
+//!
+//! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
+//! a mistake in HTTP itself has the code `KV-E401`.
+//!
+//! A node names itself in its responses, by `kvsim-cluster` and `kvsim-node`. It rejects a request that names another with 421.
+//!
+//! # Limits
+//!
+//! The requests of a connection are served one at a time. Each head is read whole and checked before hyper gets it, so the
+//! limits hold to the byte, and a request that could be read in two ways is rejected. A connection that breaks a rule is closed
+//! after the response.
+//!
+//! Large bodies of requests and responses share [`HttpLimits::memory`]. One that does not fit gets 503, and changes nothing.
+//!
+//! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
+//! name this machine, and the other two this server; only a link to `/` may come from elsewhere. For browsers that send
+//! neither, every response forbids other origins to embed it.
+//!
+//! # Caveats
+//!
+//! There is neither encryption nor authentication, so listen on the loopback only. A body is held in memory until it is
+//! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
+//! closed after a chunked body.
+//!
+//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/redis_http.rs`, `tests/cli_ui.rs`.
+
+mod connection;
+mod counters;
+mod error;
+mod head;
+mod identity;
+mod request;
+mod routes;
+pub mod ui;
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::http::{HeaderName, HeaderValue};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+
+use self::counters::HttpCounters;
+use super::limits::{ByteBudget, MAX_CLIENT_MEMORY, descriptors_for_connections};
+use super::service::{PeerService, Service};
+use crate::protocol::wire::MAX_CONTENT_BYTES;
+use crate::remote::Identity;
+use crate::types::DEFAULT_MAX_VALUE;
+
+/// The limits on what clients may take of the server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HttpLimits {
+    /// The largest value, in bytes.
+    pub max_value: usize,
+    /// The most bytes in the bodies of all requests and responses. Other nodes have as many again.
+    pub memory: usize,
+    /// The most connections at once. More get 503.
+    pub connections: usize,
+    /// The extra connections that only other nodes may use at a node, so that clients cannot cut the nodes off from each other.
+    pub peer_connections: usize,
+    /// The most connections that are being sent a 503 at once. More are closed without a response.
+    pub turned_away: usize,
+    /// The time from the first byte of a head to its last.
+    pub head: Duration,
+    /// The time from the end of a head to the last byte of its body.
+    pub body: Duration,
+    /// The time that a connection may be idle before a request.
+    pub idle: Duration,
+    /// The time that a client has to read a response, from when it first stalls.
+    pub answer: Duration,
+    /// The time that running requests get to finish when the server stops.
+    pub finish: Duration,
+}
+
+impl Default for HttpLimits {
+    fn default() -> HttpLimits {
+        HttpLimits {
+            max_value: DEFAULT_MAX_VALUE,
+            memory: MAX_CLIENT_MEMORY,
+            connections: 256,
+            peer_connections: 64,
+            turned_away: 64,
+            head: Duration::from_secs(5),
+            body: Duration::from_secs(10),
+            idle: Duration::from_secs(30),
+            answer: Duration::from_secs(10),
+            finish: Duration::from_secs(5),
+        }
+    }
+}
+
+impl HttpLimits {
+    /// Returns the most file descriptors that the connections take. A request that goes on to the leader takes two.
+    pub(super) fn descriptors(&self) -> usize {
+        2 * (self.connections + self.peer_connections) + self.turned_away
+    }
+
+    /// Lowers the numbers of connections, all by the same factor, so that they take at most `descriptors`.
+    pub(super) fn within(self, descriptors: usize) -> HttpLimits {
+        let share = |count: usize| (count * descriptors / self.descriptors()).min(count).max(1);
+        let [connections, peer_connections, turned_away] =
+            [self.connections, self.peer_connections, self.turned_away].map(share);
+        HttpLimits { connections, peer_connections, turned_away, ..self }
+    }
+
+    /// Lowers the numbers of connections to what the system allows, in a process without other clients.
+    pub(super) fn within_system(self) -> HttpLimits {
+        self.within(descriptors_for_connections(self.descriptors()))
+    }
+}
+
+/// The HTTP server of a node or of a cluster.
+#[derive(Clone, Debug)]
+pub struct HttpServer {
+    router: Router,
+    /// The node's identity; `None` for a whole cluster.
+    identity: Option<Identity>,
+    /// The headers that name the node in its responses.
+    identity_headers: Vec<(HeaderName, HeaderValue)>,
+    limits: HttpLimits,
+    counters: Arc<HttpCounters>,
+    client_memory: ByteBudget,
+    /// A separate budget for other nodes, so that clients cannot cut the nodes off from each other.
+    peer_memory: ByteBudget,
+}
+
+impl HttpServer {
+    fn with_router(router: Router, limits: HttpLimits, counters: Arc<HttpCounters>) -> HttpServer {
+        let (client_memory, peer_memory) = (ByteBudget::new(limits.memory), ByteBudget::new(limits.memory));
+        HttpServer {
+            router,
+            identity: None,
+            identity_headers: Vec::new(),
+            limits,
+            counters,
+            client_memory,
+            peer_memory,
+        }
+    }
+
+    /// Returns a server for a cluster in this process.
+    pub fn new<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
+        routes::server(routes::for_clients(), service, limits)
+    }
+
+    /// Returns a server for a node, which also has the routes for other nodes.
+    pub fn for_node<N: PeerService>(node: N, limits: HttpLimits) -> HttpServer {
+        let identity = node.identity();
+        let server = routes::server(routes::for_clients().merge(routes::for_peers()), node, limits);
+        HttpServer { identity: Some(identity), identity_headers: identity.headers(), ..server }
+    }
+
+    /// Serves until `stop` resolves. Then it waits for running requests, for at most [`HttpLimits::finish`].
+    ///
+    /// # Errors
+    ///
+    /// None so far: a connection's failure ends only that connection, and a failed `accept` is retried.
+    pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
+        let mut reserve = PeerReserve::default();
+        let mut stop = pin!(stop);
+        let (stopping, watching) = watch::channel(false);
+        let (mut clients, mut turned_away) = (JoinSet::new(), JoinSet::new());
+        loop {
+            // Finished tasks are removed here; otherwise they would count for ever.
+            let accepted = tokio::select! {
+                biased;
+                () = &mut stop => break,
+                Some(_) = clients.join_next() => continue,
+                Some(_) = reserve.tasks.join_next() => continue,
+                Some(_) = turned_away.join_next() => continue,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, _)) if clients.len() < self.limits.connections => {
+                    clients.spawn(connection::serve(self.clone(), stream, None, watching.clone()));
+                }
+                Ok((stream, _)) => {
+                    if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
+                        reserve
+                            .spawn(|is_peer| connection::serve(self.clone(), stream, Some(is_peer), watching.clone()));
+                        continue;
+                    }
+                    self.counters.lock().refused += 1;
+                    if turned_away.len() < self.limits.turned_away {
+                        turned_away.spawn(connection::turn_away(stream, self.limits));
+                    }
+                }
+                // Out of file descriptors, or the client is gone already. An immediate retry would fail again.
+                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            }
+        }
+        drop(listener);
+        _ = stopping.send(true);
+        let all_ended =
+            async { while clients.join_next().await.is_some() || reserve.tasks.join_next().await.is_some() {} };
+        // Dropping the set cuts off the requests that are still running.
+        _ = tokio::time::timeout(self.limits.finish, all_ended).await;
+        Ok(())
+    }
+}
+
+/// The connections beyond those of clients. Only its first request shows that one is from a node, so the others give way
+/// to newer connections: idle clients cannot keep the nodes out.
+#[derive(Default)]
+struct PeerReserve {
+    tasks: JoinSet<()>,
+    /// The tasks, oldest first, each with a flag that is set once a node has spoken on its connection.
+    by_age: VecDeque<(AbortHandle, Arc<AtomicBool>)>,
+}
+
+impl PeerReserve {
+    /// Makes room for a connection. Returns false if nodes hold all `limit` connections.
+    async fn make_room(&mut self, limit: usize) -> bool {
+        // A node sends its request at once, so the newest connections get a chance to be read first.
+        tokio::task::yield_now().await;
+        self.by_age.retain(|(task, _)| !task.is_finished());
+        if self.by_age.len() < limit {
+            return true;
+        }
+        let unproven = self.by_age.iter().find(|(_, is_peer)| !is_peer.load(Ordering::Relaxed));
+        let Some((oldest, _)) = unproven else { return false };
+        oldest.abort();
+        // Its descriptor is free only when the task has ended.
+        self.tasks.join_next().await;
+        true
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Arc<AtomicBool>) -> F) {
+        let is_peer = Arc::<AtomicBool>::default();
+        self.by_age.push_back((self.tasks.spawn(serve(Arc::clone(&is_peer))), is_peer));
+    }
+}
+
+/// The longest head of a request with its end, in bytes.
+pub const MAX_HEAD_BYTES: usize = 8 << 10;
+
+/// The most header fields of a request.
+pub const MAX_HEADERS: usize = 64;
+
+/// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.
+pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
+
+/// The pause after a failed `accept`.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+/// The headers of every response. Without them, a page could tell from a script tag or a frame whether a key exists.
+const ISOLATION_HEADERS: [(&str, &str); 4] = [
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+const JSON: &str = "application/json";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! The HTTP server's own metrics.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use crate::server::prometheus::{family, figure};
+use crate::types::named_enum;
+
+named_enum! {
+    /// The reason why a request was rejected, or its connection cut, before it reached the service.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum HostileKind {
+        /// Its head was not complete in time.
+        SlowHead = "slow_head",
+        /// Its body was not complete in time.
+        SlowBody = "slow_body",
+        /// Its answer was not read in time.
+        SlowReader = "slow_reader",
+        /// Its head or its body is too long.
+        TooLarge = "too_large",
+        /// It has too many header fields.
+        TooManyHeaders = "too_many_headers",
+        /// It is not HTTP, or can be read in more than one way.
+        Malformed = "malformed",
+        /// The connection ended in the middle of it.
+        Truncated = "truncated",
+        /// It is for another host, as when a web page points its own name at this machine (DNS rebinding).
+        ForeignHost = "foreign_host",
+        /// A page of another origin sent it.
+        ForeignOrigin = "foreign_origin",
+    }
+}
+
+/// The counts since the server was created.
+#[derive(Debug, Default)]
+pub struct HttpCounters(Mutex<HttpCounts>);
+
+#[derive(Debug, Default)]
+pub struct HttpCounts {
+    /// Answered requests by route and status. A route is a pattern, so clients cannot create new ones.
+    requests: BTreeMap<String, BTreeMap<u16, u64>>,
+    pub hostile: BTreeMap<HostileKind, u64>,
+    /// Connections turned away because there were too many.
+    pub refused: u64,
+}
+
+impl HttpCounters {
+    /// Locks the counts. They are consistent at every moment, so a panic of another thread does not matter.
+    pub fn lock(&self) -> MutexGuard<'_, HttpCounts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a response.
+    pub fn count_response(&self, route: Option<&str>, status: u16, hostile: Option<HostileKind>) {
+        let (route, mut counts) = (route.unwrap_or("none"), self.lock());
+        match counts.requests.get_mut(route) {
+            Some(by_status) => *by_status.entry(status).or_default() += 1,
+            None => _ = counts.requests.insert(route.to_owned(), BTreeMap::from([(status, 1)])),
+        }
+        hostile.into_iter().for_each(|kind| *counts.hostile.entry(kind).or_default() += 1);
+    }
+
+    /// Returns the counts in the text format of Prometheus, always in the same order.
+    pub fn text(&self) -> String {
+        let HttpCounts { requests, hostile, refused } = &*self.lock();
+        let answered = requests.iter().flat_map(|(route, by_status)| {
+            by_status.iter().map(move |(status, count)| (format!("{{route=\"{route}\",status=\"{status}\"}}"), *count))
+        });
+        let sample = |kind: HostileKind| (format!("{{kind=\"{}\"}}", kind.name()), *hostile.get(&kind).unwrap_or(&0));
+        let hostile = HostileKind::ALL.map(sample);
+        family("http_requests_total", "Requests answered, by route and status.", answered)
+            + &family("http_hostile_requests_total", "Requests refused or cut off, by kind.", hostile)
+            + &figure(
+                "http_connections_refused_total",
+                "Connections refused because of the connection limit.",
+                *refused,
+            )
+    }
+}

@@ -1,0 +1,110 @@
+//! Error responses: a status, and the JSON that the prompt prints for errors.
+
+use axum::Extension;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+
+use super::counters::HostileKind;
+use super::{ISOLATION_HEADERS, JSON};
+use crate::api::Error;
+use crate::command::render::json;
+
+/// The response to a request that has failed.
+#[derive(Debug)]
+pub struct HttpError {
+    pub status: StatusCode,
+    code: Option<&'static str>,
+    text: String,
+    /// The count of hostile requests that it adds to, if any.
+    pub kind: Option<HostileKind>,
+}
+
+impl HttpError {
+    pub fn new(status: StatusCode, code: Option<&'static str>, text: String) -> HttpError {
+        HttpError { status, code, text, kind: None }
+    }
+
+    /// Returns the error for a mistake of the client that is not about a key, a value or a node.
+    pub fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
+        HttpError::new(status, Some("KV-E401"), format!("KV-E401 {what}; {remedy}"))
+    }
+
+    pub fn bad_request(what: &str, remedy: &str) -> HttpError {
+        HttpError::usage(StatusCode::BAD_REQUEST, what, remedy)
+    }
+
+    /// Returns the error for a request that exceeds the server's capacity.
+    pub fn busy(why: &str) -> HttpError {
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some("KV-E203"), format!("KV-E203 busy: {why}"))
+    }
+
+    /// Returns the error for a request that no well-behaved client makes. `TooLarge` is about its head.
+    pub fn hostile(kind: HostileKind, what: &str) -> HttpError {
+        let (status, remedy) = match kind {
+            HostileKind::Malformed => (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time"),
+            HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send the complete request"),
+            HostileKind::TooLarge => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer or shorter headers"),
+            HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers"),
+            HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost"),
+            HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
+            HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
+                (StatusCode::REQUEST_TIMEOUT, "send the request without pausing")
+            }
+        };
+        HttpError::usage(status, what, remedy).with_kind(kind)
+    }
+
+    pub fn malformed(what: &str) -> HttpError {
+        HttpError::hostile(HostileKind::Malformed, what)
+    }
+
+    pub fn truncated() -> HttpError {
+        HttpError::hostile(HostileKind::Truncated, "the request is incomplete")
+    }
+
+    pub fn foreign_origin() -> HttpError {
+        HttpError::hostile(HostileKind::ForeignOrigin, "cross-origin requests are not allowed")
+    }
+
+    pub fn with_kind(self, kind: HostileKind) -> HttpError {
+        HttpError { kind: Some(kind), ..self }
+    }
+
+    /// Encodes the whole response, for a request that hyper has not parsed. The connection ends with it.
+    pub fn encode(&self) -> Vec<u8> {
+        let (status, body) = (self.status, self.body());
+        let fields = format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
+        let isolation = ISOLATION_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+        [format!("HTTP/1.1 {status}\r\n{isolation}{fields}\r\n\r\n").into_bytes(), body].concat()
+    }
+
+    fn body(&self) -> Vec<u8> {
+        json::failure(None, self.code, &self.text, None)
+    }
+}
+
+impl From<Error> for HttpError {
+    fn from(error: Error) -> HttpError {
+        let status = match error.code() {
+            "KV-E130" | "KV-E132" | "KV-E401" => StatusCode::BAD_REQUEST,
+            "KV-E131" => StatusCode::PAYLOAD_TOO_LARGE,
+            "KV-E133" => StatusCode::NOT_FOUND,
+            "KV-E134" | "KV-E301" | "KV-E302" => StatusCode::CONFLICT,
+            "KV-E135" | "KV-E136" | "KV-E201" | "KV-E203" | "KV-E204" => StatusCode::SERVICE_UNAVAILABLE,
+            "KV-E143" | "KV-E147" => StatusCode::NOT_IMPLEMENTED,
+            "KV-E202" => StatusCode::GATEWAY_TIMEOUT,
+            "KV-E120" => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        HttpError::new(status, Some(error.code()), error.to_string())
+    }
+}
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> Response {
+        (self.status, [(CONTENT_TYPE, JSON)], self.kind.map(Extension), self.body()).into_response()
+    }
+}
+
+const ORIGIN_REMEDY: &str = "send the request from a program, or type its URL into the browser";

@@ -1,0 +1,25 @@
+//! Rejects a request that names another node.
+
+use std::fmt;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+
+use super::error::HttpError;
+use crate::remote::identity::{CLUSTER, Identity, NODE};
+use crate::types::NodeId;
+
+/// Rejects a request that is for another node.
+pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
+    match Identity::from_headers(headers) {
+        None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
+            let remedy = "give the cluster ID as 16 hexadecimal digits, and the node ID as a number";
+            Err(HttpError::bad_request("invalid kvsim-cluster or kvsim-node header", remedy))
+        }
+        Some(wanted) if !own.matches(wanted) => {
+            let what = format!("this is {own}, but the request is for {wanted}");
+            let remedy = "look up the node's address on another node (GET /members)";
+            Err(HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, remedy))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,181 @@
+//! Reads the parts of a request: the key in its path, the parameters of its query, and its body.
+
+use std::error::Error as _;
+use std::io;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::http::header::{HOST, IF_NONE_MATCH, ORIGIN};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use http_body_util::BodyExt as _;
+
+use super::counters::HostileKind;
+use super::error::HttpError;
+use super::head;
+use crate::api::Error;
+use crate::command::grammar::{self, ArgKind};
+use crate::command::{escape, units};
+use crate::server::service::CallOptions;
+use crate::types::{Key, Time};
+
+/// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
+pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
+    if *method == Method::CONNECT {
+        return Err(HttpError::malformed("this server is not a proxy"));
+    }
+    uri.authority().map_or(Ok(()), |authority| head::check_host(authority.as_str()))?;
+    // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
+    let is_link = *method == Method::GET
+        && uri.path() == "/"
+        && headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document");
+    if is_link || is_own_origin(headers) { Ok(()) } else { Err(HttpError::foreign_origin()) }
+}
+
+/// Returns true for a request of a program, of the address bar, or of a page that this server has sent. Another port
+/// of this machine is another origin.
+fn is_own_origin(headers: &HeaderMap) -> bool {
+    let is_own =
+        |origin: &[u8]| headers.get(HOST).is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()));
+    let names_own = headers.get_all(ORIGIN).iter().all(|origin| is_own(origin.as_bytes()));
+    // A browser sends no `Origin` for a script, an image or a frame.
+    names_own && headers.get_all("sec-fetch-site").iter().all(|site| site == "same-origin" || site == "none")
+}
+
+/// Decodes `%XX` escapes. Unlike the crate, it rejects a `%` that begins none.
+pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(HttpError::bad_request("invalid percent-encoding", "write %25 for a literal %"));
+    }
+    Ok(percent_encoding::percent_decode_str(text).collect())
+}
+
+/// Returns the key in a path under `/kv/`.
+pub fn key(uri: &Uri) -> Result<Key, HttpError> {
+    let raw = uri.path().strip_prefix("/kv/").unwrap_or_default();
+    Ok(Key::new(decoded(raw)?).map_err(Error::Limit)?)
+}
+
+/// Decodes the name of a node in a path.
+pub fn label(part: &str) -> Result<String, HttpError> {
+    String::from_utf8(decoded(part)?)
+        .map_err(|_| HttpError::bad_request("the node's name is not UTF-8", "see /members"))
+}
+
+/// The parameters of a query.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Parameters {
+    pub options: CallOptions,
+    pub ttl: Option<Time>,
+    pub force: bool,
+    pub after: Option<Key>,
+    pub limit: Option<usize>,
+}
+
+impl Parameters {
+    /// Parses the query of `uri`. Only `known` parameters are allowed, each at most once.
+    pub fn parse(uri: &Uri, known: &[&str]) -> Result<Parameters, HttpError> {
+        let mut parameters = Parameters::default();
+        let mut seen = Vec::new();
+        for part in uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
+            let (name, value) = part.split_once('=').unwrap_or((part, ""));
+            if !known.contains(&name) {
+                let what = format!("unknown parameter '{}'", escape::abbreviated(name.as_bytes()));
+                return Err(HttpError::bad_request(&what, &allowed(known)));
+            }
+            if seen.contains(&name) {
+                return Err(HttpError::bad_request(&format!("the parameter '{name}' is given twice"), "give it once"));
+            }
+            seen.push(name);
+            parameters.set(name, &decoded(value)?)?;
+        }
+        Ok(parameters)
+    }
+
+    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
+        let text = str::from_utf8(value).unwrap_or_default();
+        let not = |expected: &str| {
+            let what = format!("{name}: '{}' is not {expected}", escape::abbreviated(value));
+            HttpError::bad_request(&what, "choose another value")
+        };
+        let duration = units::duration(text).filter(|time| *time > Time(0));
+        let timeout = duration.filter(|time| *time <= MAX_TIMEOUT);
+        let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
+        match name {
+            "consistency" => self.options.level = Some(grammar::level(text).ok_or_else(|| not(ArgKind::Level.name()))?),
+            "timeout" => self.options.timeout = Some(timeout.ok_or_else(|| not(TIMEOUTS))?),
+            "ttl" => self.ttl = Some(duration.ok_or_else(|| not(ArgKind::Lifetime.name()))?),
+            "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
+            "limit" => self.limit = Some(limit.ok_or_else(|| not("a number from 1 to 10000"))?),
+            _ => self.force = text.parse().map_err(|_| not("true or false"))?,
+        }
+        Ok(())
+    }
+}
+
+const TIMEOUTS: &str = "a duration above zero, at most 1h (10ms, 5s, 2m, 500us, 1.5h)";
+/// The longest timeout, the same as for the flag.
+const MAX_TIMEOUT: Time = Time(3_600_000_000);
+/// The most keys of a page.
+const MAX_KEYS: usize = 10_000;
+
+fn allowed(known: &[&str]) -> String {
+    if known.is_empty() { "omit it".to_owned() } else { format!("valid parameters: {}", known.join(", ")) }
+}
+
+/// Returns true if `If-None-Match` says that the client has this entity tag already.
+pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
+    let lists = headers.get_all(IF_NONE_MATCH).iter().filter_map(|list| list.to_str().ok());
+    let mut tags = lists.flat_map(|list| list.split(',')).map(str::trim);
+    tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
+}
+
+/// Reads a body of at most `max` bytes that is not a value.
+pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
+    limited_body(body, max, within, |_| {
+        let what = format!("the request body exceeds {max} bytes");
+        HttpError::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once")
+    })
+    .await
+}
+
+/// Reads a body of at most `max` bytes, or fails with `too_large` of its length. Memory grows only with the bytes received, and
+/// an announced length that is too large is rejected before any is read.
+pub async fn limited_body(
+    mut body: Body,
+    max: usize,
+    within: Duration,
+    too_large: impl Fn(usize) -> HttpError,
+) -> Result<Vec<u8>, HttpError> {
+    let too_large = |length| too_large(length).with_kind(HostileKind::TooLarge);
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if announced > max {
+        return Err(too_large(announced));
+    }
+    let reading = async {
+        let mut bytes = Vec::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(broken)?;
+            let Ok(data) = frame.into_data() else { continue };
+            if data.len() > max - bytes.len() {
+                return Err(too_large(bytes.len() + data.len()));
+            }
+            bytes.extend_from_slice(&data);
+        }
+        Ok(bytes)
+    };
+    let late = |_| HttpError::hostile(HostileKind::SlowBody, "timed out reading the request body");
+    tokio::time::timeout(within, reading).await.map_err(late)?
+}
+
+/// Returns the error for a body that ends early, or whose chunks are malformed.
+fn broken(error: axum::Error) -> HttpError {
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    let mut kinds = causes.filter_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
+    let is_truncated = kinds.any(|kind| kind == io::ErrorKind::UnexpectedEof);
+    if is_truncated {
+        HttpError::truncated()
+    } else {
+        HttpError::malformed("the request body does not match its headers")
+    }
+}

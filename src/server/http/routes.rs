@@ -1,0 +1,254 @@
+//! The routes, and their handlers, which turn requests into calls of a [`Service`].
+
+use std::sync::Arc;
+
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::header::{CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, post};
+use axum::{Extension, Router};
+use serde_json::json;
+
+use super::counters::HttpCounters;
+use super::error::HttpError;
+use super::request::{self, Parameters};
+use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
+use crate::api::Error;
+use crate::command::escape;
+use crate::command::render::json;
+use crate::page::{LiveState, PageData, html};
+use crate::remote::Identity;
+use crate::server::service::{AdminChange, KeyListing, PeerService, QuorumInfo, Service, StatusView};
+use crate::types::{LimitError, Value, Version};
+
+/// The state that all handlers share.
+pub struct AppState<S> {
+    service: S,
+    limits: HttpLimits,
+    counters: Arc<HttpCounters>,
+}
+
+/// The router clones its state several times for each request, hence the `Arc`.
+type App<S> = State<Arc<AppState<S>>>;
+
+/// Marks the response to a path that has no route.
+#[derive(Clone)]
+struct Unrouted;
+
+/// Returns a server that answers these routes from `service`.
+pub fn server<S: Service>(routes: Router<Arc<AppState<S>>>, service: S, limits: HttpLimits) -> HttpServer {
+    let counters = Arc::<HttpCounters>::default();
+    let state = Arc::new(AppState { service, limits, counters: Arc::clone(&counters) });
+    let router = routes.method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
+    HttpServer::with_router(router, limits, counters)
+}
+
+/// Returns the routes for other nodes.
+pub fn for_peers<N: PeerService>() -> Router<Arc<AppState<N>>> {
+    Router::new().route("/peer/frames", post(frames)).route("/peer/join", post(admit))
+}
+
+/// Returns the routes for clients. A route with a parameter needs an arm in [`pattern`].
+pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
+    let key = get(read).put(write).post(write).delete(delete_key);
+    Router::new()
+        // A catch-all does not match the empty key, which has an error of its own.
+        .route("/kv/", key.clone())
+        .route("/kv/{*key}", key)
+        .route("/", get(async || ui::page(html(&PageData::Watch).into())))
+        .route("/updates", get(updates))
+        .route("/status", get(|app, uri| page(app, uri, StatusView::Status)))
+        .route("/ring", get(|app, uri| page(app, uri, StatusView::Ring)))
+        .route("/members", get(|app, uri| page(app, uri, StatusView::Members)))
+        .route("/members/{label}", delete(remove))
+        .route("/members/{label}/remove", post(remove))
+        .route("/keys", get(keys))
+        .route("/repair", post(repair))
+        .route("/clear", post(clear))
+        .route("/healthz", get(health))
+        .route("/metrics", get(metrics))
+}
+
+async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
+    let key = request::key(&uri)?;
+    let (read, quorum) = app.service.get(key.clone(), query.options).await?;
+    let quorum = quorum_headers(&quorum);
+    let Some(read) = read else {
+        let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
+        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, None, what)).into_response());
+    };
+    let etag = etag(read.version);
+    if request::has_version(&headers, &etag) {
+        return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
+    }
+    // Bytes are sent as application/octet-stream.
+    Ok((quorum, [(ETAG, etag)], Bytes::from_owner(read.value)).into_response())
+}
+
+async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout"])?;
+    let key = request::key(&uri)?;
+    let max = app.limits.max_value;
+    let too_large = |len| Error::Limit(LimitError::Value { len, max }).into();
+    let value = request::limited_body(body, max, app.limits.body, too_large).await?;
+    let (written, quorum) = app.service.write(key, Some(Value::from(value)), query.ttl, query.options).await?;
+    Ok(acknowledged(json!({}), written.version, &quorum))
+}
+
+async fn delete_key<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
+    let (deleted, quorum) = app.service.write(request::key(&uri)?, None, None, query.options).await?;
+    Ok(acknowledged(json!({ "existed": deleted.existed }), deleted.version, &quorum))
+}
+
+async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    Ok(json(app.service.view(page).await?))
+}
+
+/// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
+async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
+    let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
+    Ok(ui::event_stream(state.update(&LiveState::default()).into()))
+}
+
+async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["force"])?;
+    let part = uri.path().strip_prefix("/members/").unwrap_or_default();
+    let labels =
+        part.strip_suffix("/remove").unwrap_or(part).split(',').map(request::label).collect::<Result<_, _>>()?;
+    Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }).await?))
+}
+
+/// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
+async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    let report = app.service.change(AdminChange::Repair).await?;
+    let left_out: Vec<&str> =
+        report["left_out"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
+    if left_out.is_empty() {
+        return Ok(json(report));
+    }
+    let message = format!(
+        "the repair skipped {} (not answering, or unable to write); bring all nodes back, then repair again",
+        left_out.join(" ")
+    );
+    let error = json!({ "ok": false, "code": "KV-E136", "message": message });
+    Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
+}
+
+async fn clear<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    Ok(json(app.service.change(AdminChange::Clear).await?))
+}
+
+async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["after", "limit"])?;
+    let (listed, more) = app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
+    let last = listed.last().filter(|_| more);
+    let next = last.map_or_else(|| json!({ "next": null }), |last| json::bytes("next", last.key.bytes()));
+    let page =
+        json::merge([serde_json::Value::from_iter([("keys", listed.iter().map(key_json).collect::<Vec<_>>())]), next]);
+    Ok(([(CONTENT_TYPE, JSON)], json::line(&page)).into_response())
+}
+
+fn key_json(listed: &KeyListing) -> serde_json::Value {
+    let version = listed.version.to_string();
+    json::merge([json::bytes("key", listed.key.bytes()), json!({ "version": version, "value": listed.visible })])
+}
+
+async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    // Load balancers and scripts expect this status, whatever the reason.
+    let unavailable =
+        |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some(error.code()), error.to_string());
+    app.service.health().await.map_err(unavailable)?;
+    Ok("ok\n".into_response())
+}
+
+async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    let mut text = app.service.metrics().await;
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push('\n');
+    }
+    text.push_str(&app.counters.text());
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
+}
+
+async fn frames<N: PeerService>(app: App<N>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    if Identity::from_headers(&headers).is_none() {
+        return Err(HttpError::bad_request("the kvsim-cluster header is missing", "set it to the cluster ID"));
+    }
+    let frames = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
+    if app.service.receive_frames(frames).await {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    Err(HttpError::bad_request("this node cannot decode these frames", "run the same version of kvsim on all nodes"))
+}
+
+async fn admit<N: PeerService>(app: App<N>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    let joiner = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
+    let response = app.service.admit(joiner).await?;
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], response).into_response())
+}
+
+async fn wrong_method() -> HttpError {
+    HttpError::usage(StatusCode::METHOD_NOT_ALLOWED, "method not allowed", "see the Allow header")
+}
+
+async fn not_found() -> impl IntoResponse {
+    let remedy = "try /kv/KEY, /keys, /status, /ring, /members, /healthz or /metrics";
+    (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
+}
+
+/// Returns the pattern of the route that has answered, for the counters. Asking the router would cost a layer for each request.
+pub(super) fn pattern<'a>(path: &'a str, response: &Response) -> Option<&'a str> {
+    response.extensions().get::<Unrouted>().is_none().then(|| match path.strip_prefix("/members/") {
+        Some(rest) if rest.contains('/') => "/members/{label}/remove",
+        Some(_) => "/members/{label}",
+        None if path.starts_with("/kv/") && path != "/kv/" => "/kv/{*key}",
+        None => path,
+    })
+}
+
+fn etag(version: Version) -> String {
+    format!("\"{version}\"")
+}
+
+fn acknowledged(mut fields: serde_json::Value, version: Version, quorum: &QuorumInfo) -> Response {
+    fields["version"] = version.to_string().into();
+    let body = json::line(&fields);
+    (quorum_headers(quorum), [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body)
+        .into_response()
+}
+
+/// Returns the headers that name the replicas that answered.
+fn quorum_headers(quorum: &QuorumInfo) -> HeaderMap {
+    let fields =
+        [(REPLICAS, quorum.replicas.join(",")), (ACKS, quorum.acks.join(",")), (NEEDED, quorum.needed.to_string())];
+    // Node names consist of letters, digits, '.', '_' and '-'.
+    let field = |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
+    fields.into_iter().filter_map(field).collect()
+}
+
+/// Returns a response with a line of JSON, whose objects have their keys sorted.
+fn json(mut value: serde_json::Value) -> Response {
+    value.sort_all_objects();
+    let line = escape::json(&value.to_string()) + "\n";
+    ([(CONTENT_TYPE, JSON)], line).into_response()
+}
+
+/// The replicas of the key, in preference order.
+const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
+/// The replicas that answered before the client got its response, in order of arrival.
+const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
+/// The number of answers needed.
+const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
+/// The number of keys in a page if the request gives no `limit`.
+const DEFAULT_LIMIT: usize = 1_000;

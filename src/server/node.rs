@@ -1,0 +1,208 @@
+//! `kvsim node`: one node of a cluster as a process of its own.
+//!
+//! It is the [`Node`](crate::node::Node) of the simulation, driven by the machine's clock, on real files. An
+//! acknowledged write survives `kill -9` under every sync policy. On a graceful stop the node informs the others,
+//! finishes its operations and syncs its log.
+//!
+//! One thread, the event loop, does all of the node's work, with one commit for everything that has arrived. Clients
+//! and other nodes reach it over HTTP. Its own messages go out over one persistent connection to each peer. They are
+//! frames of [`wire`](crate::protocol::wire), and may be lost.
+//!
+//! # Caveats
+//! - Loopback only, without encryption or users: every program on this machine can use the cluster.
+//! - All clocks are this machine's.
+//!
+//! Tests: `tests/processes.rs` and `tests/processes/`, which start real processes.
+
+mod address_book;
+mod changes;
+mod data_dir;
+mod error;
+mod event_loop;
+mod handle;
+mod joining;
+mod operations;
+mod peer_connection;
+mod peers;
+mod rpc;
+mod status;
+
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::runtime::{Builder, Runtime};
+
+pub use self::error::NodeError;
+use self::event_loop::{NodeExit, NodeLoop};
+use super::Termination;
+use super::http::{HttpLimits, HttpServer};
+use crate::cluster::ClusterConfig;
+use crate::types::check_label;
+
+/// The flags of `kvsim node` itself.
+#[derive(clap::Args, Clone, Debug)]
+pub struct NodeFlags {
+    /// The port to listen on, at 127.0.0.1
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: u16,
+
+    /// The node's name [default: the port]
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub id: Option<String>,
+
+    /// A node of the cluster to join. Without it, a new directory starts a new cluster
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    pub join: Option<String>,
+}
+
+fn label(text: &str) -> Result<String, String> {
+    check_label(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+}
+
+/// Parses a host of the loopback and a port.
+fn address(text: &str) -> Result<String, &'static str> {
+    match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
+        Some(("127.0.0.1" | "localhost" | "[::1]", Ok(1..))) => Ok(text.to_owned()),
+        Some((_, Ok(_))) => Err("nodes listen on localhost only: use 127.0.0.1:PORT"),
+        _ => Err("expected HOST:PORT, such as 127.0.0.1:8081"),
+    }
+}
+
+/// The settings of a node.
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    /// Its port, its name and the node through which it joins.
+    pub flags: NodeFlags,
+    /// The data directory; `None` keeps the data in memory.
+    pub data_dir: Option<PathBuf>,
+    /// `--replicas`, if it was given. The data directory must agree with it.
+    pub copies: Option<u8>,
+    /// `--vnodes`, if it was given. The data directory must agree with it.
+    pub vnodes: Option<u16>,
+    /// The settings of its log, its cache and its operations, and of the ring if it starts a new cluster.
+    pub config: ClusterConfig,
+    /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
+    pub is_alone: bool,
+    /// Prints a line for the user.
+    pub print: fn(&str),
+}
+
+impl NodeSettings {
+    /// Returns the name of a new node.
+    fn label(&self) -> String {
+        self.flags.id.clone().unwrap_or_else(|| self.flags.port.to_string())
+    }
+
+    /// Returns the data directory as messages name it.
+    fn place(&self) -> String {
+        self.data_dir.as_ref().map_or("memory".to_owned(), |path| path.display().to_string())
+    }
+}
+
+/// The state that the signal handler shares with the main thread.
+#[derive(Default)]
+struct ProcessState {
+    is_serving: AtomicBool,
+    must_stop: AtomicBool,
+}
+
+/// Runs a node until the process gets a signal to end, or until the node has left its ring.
+///
+/// A signal before the node serves ends the process at once, since no operation is running then.
+pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
+    let (port, print, place) = (settings.flags.port, settings.print, settings.place());
+    let failed = |error| NodeError::Port(port, error);
+    print(&format!("Starting Node on Port {port}..."));
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
+    let termination = runtime.block_on(async { Termination::catch() }).map_err(failed)?;
+    let state = Arc::new(ProcessState::default());
+    let shared = Arc::clone(&state);
+    runtime.spawn(async move {
+        termination.wait().await;
+        if !shared.is_serving.load(Ordering::SeqCst) {
+            std::process::exit(INTERRUPTED_EXIT_CODE);
+        }
+        shared.must_stop.store(true, Ordering::SeqCst);
+    });
+    let mut exit = serve(settings, &runtime, &state, false)?;
+    while exit == NodeExit::JoinAborted {
+        state.is_serving.store(false, Ordering::SeqCst);
+        print("the join was aborted: a node did not answer in time; retrying");
+        exit = serve(settings, &runtime, &state, true)?;
+    }
+    print(&match exit {
+        NodeExit::Left => {
+            format!("the node has left its cluster and is exiting; remove {place} to use it for a new node")
+        }
+        _ => format!("the log is synced in {place}"),
+    });
+    Ok(())
+}
+
+/// Starts the node and serves until it ends. If it `rejoins`, the number in its log is no longer in the ring.
+fn serve(
+    settings: &NodeSettings,
+    runtime: &Runtime,
+    state: &ProcessState,
+    rejoins: bool,
+) -> Result<NodeExit, NodeError> {
+    let port = settings.flags.port;
+    let failed = |error: io::Error| NodeError::Port(port, error);
+    // It would wait for its own answer.
+    if let Some(address) = settings.flags.join.clone().filter(|join| join.ends_with(&format!(":{port}"))) {
+        return Err(NodeError::OwnAddress { address });
+    }
+    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
+    let address = listener.local_addr().map_err(failed)?.to_string();
+    let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
+    dir.recovery_note.iter().chain(&dir.directory.finish_recovery()).for_each(|note| (settings.print)(note));
+    let (event_loop, handle) = NodeLoop::open(dir, number, &address)?;
+    state.is_serving.store(true, Ordering::SeqCst);
+    (settings.print)(&format!("listening on http://{address}"));
+    let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;
+    if let Some(contact) = settings.flags.join.clone() {
+        let node = handle.clone();
+        thread::Builder::new().spawn(move || joining::keep_asking(&contact, &node)).map_err(failed)?;
+    }
+    // The server outlives the event loop, whose last operations still need messages from the peers.
+    let ended = async {
+        let mut is_stopping = false;
+        while !thread.is_finished() {
+            // Only once: `stop` blocks while the queue of the event loop is full.
+            if !is_stopping && state.must_stop.load(Ordering::SeqCst) {
+                is_stopping = true;
+                handle.stop();
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let served = runtime.block_on(async {
+        listener.set_nonblocking(true)?;
+        HttpServer::for_node(handle.clone(), limits).serve(tokio::net::TcpListener::from_std(listener)?, ended).await
+    });
+    handle.stop();
+    served.map_err(failed)?;
+    Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
+}
+
+/// The exit code after a signal that comes before the node serves: 128 plus the number of SIGINT.
+const INTERRUPTED_EXIT_CODE: i32 = 130;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_machine_is_joined() {
+        assert_eq!(address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
+        assert_eq!(address("localhost:1").unwrap(), "localhost:1");
+        for wrong in ["", "8081", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:70000", "10.0.0.1:8081", "example.org:80"] {
+            assert!(address(wrong).is_err(), "{wrong}");
+        }
+    }
+}

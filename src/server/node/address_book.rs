@@ -1,0 +1,121 @@
+//! The addresses of the cluster's nodes, as far as this node has heard them or saved them in its directory.
+//!
+//! Each address carries the time since which it holds, and the latest wins. So any node may pass it on, and a node that
+//! returns at another address is found through any other.
+//!
+//! A node connects to every address in its book, so the book takes only [addresses of nodes](is_node_address).
+
+use std::collections::BTreeMap;
+
+use crate::protocol::wire::PeerAddr;
+use crate::remote::is_node_address;
+use crate::types::{MAX_NODES, NodeId, Time, check_label};
+
+/// The known address of each node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AddressBook(pub BTreeMap<NodeId, PeerAddr>);
+
+impl AddressBook {
+    /// Merges addresses from another node or from a file, and ignores invalid ones. Returns the nodes whose address is new.
+    pub fn merge(&mut self, heard: &[PeerAddr]) -> Vec<NodeId> {
+        let mut changed = Vec::new();
+        for peer in heard.iter().filter(|peer| check_label(&peer.label).is_ok() && is_node_address(&peer.address)) {
+            let is_taken = match self.get(peer.node) {
+                // The address breaks ties, so that every node chooses the same.
+                Some(known) => (known.since, &known.address) < (peer.since, &peer.address),
+                // Each address costs a thread.
+                None => self.0.len() < MAX_NODES,
+            };
+            if is_taken {
+                self.0.insert(peer.node, peer.clone());
+                changed.push(peer.node);
+            }
+        }
+        changed
+    }
+
+    /// Sets this node's own address. It wins over all earlier ones, even if the clock was set back.
+    pub fn set_own(&mut self, mut own: PeerAddr) {
+        own.since = own.since.max(self.get(own.node).map_or(Time(0), |known| known.since).plus(Time(1)));
+        self.0.insert(own.node, own);
+    }
+
+    pub fn get(&self, node: NodeId) -> Option<&PeerAddr> {
+        self.0.get(&node)
+    }
+
+    /// Returns the addresses in the order of the nodes' numbers.
+    pub fn to_vec(&self) -> Vec<PeerAddr> {
+        self.0.values().cloned().collect()
+    }
+
+    /// Returns the form in which the book is saved: one line a node.
+    pub fn to_text(&self) -> String {
+        self.0.values().map(|it| format!("{} {} {} {}\n", it.node.0, it.label, it.address, it.since.0)).collect()
+    }
+
+    /// Parses a saved book. An invalid line is skipped: the other nodes will send that address again.
+    pub fn from_text(text: &str) -> AddressBook {
+        let parse = |line: &str| {
+            let mut words = line.split_whitespace().map(str::to_owned);
+            let (node, label, address) = (NodeId(words.next()?.parse().ok()?), words.next()?, words.next()?);
+            // Older versions of kvsim did not write the time.
+            let since = Time(words.next().map_or(Ok(0), |since| since.parse()).ok()?);
+            Some(PeerAddr { node, label, address, since })
+        };
+        let mut book = AddressBook::default();
+        book.merge(&text.lines().filter_map(parse).collect::<Vec<_>>());
+        book
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peer(node: u32, address: &str, since: u64) -> PeerAddr {
+        PeerAddr { node: NodeId(node), label: format!("n{node}"), address: address.to_owned(), since: Time(since) }
+    }
+
+    #[test]
+    fn the_latest_address_is_right_whoever_tells_it() {
+        let mut addresses = AddressBook::default();
+        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:2", 5)]), [NodeId(1), NodeId(2)]);
+        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:91", 4), peer(3, "127.0.0.1:3", 1)]), [NodeId(3)]);
+        assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:92", 6)]), [NodeId(2)]);
+        assert_eq!(addresses.merge(&[peer(2, "127.0.0.1:92", 6)]), []);
+        let known: Vec<&str> = addresses.0.values().map(|peer| &*peer.address).collect();
+        assert_eq!(known, ["127.0.0.1:1", "127.0.0.1:92", "127.0.0.1:3"]);
+    }
+
+    #[test]
+    fn what_is_kept_is_read_again_and_what_is_no_line_is_left_out() {
+        let mut addresses = AddressBook::default();
+        addresses.merge(&[peer(1, "127.0.0.1:1", 0), peer(2, "127.0.0.1:2", 7)]);
+        let text = addresses.to_text();
+        assert_eq!(AddressBook::from_text(&text), addresses);
+        assert_eq!(AddressBook::from_text("1 n1 127.0.0.1:1\n2 n2 127.0.0.1:2 7\n"), addresses);
+        let spoiled = format!("x\n7 ../up 127.0.0.1:7\n8 n8\n{text}");
+        assert_eq!(AddressBook::from_text(&spoiled), addresses);
+    }
+
+    #[test]
+    fn invalid_addresses_are_ignored() {
+        let mut addresses = AddressBook::default();
+        addresses.merge(&[peer(1, "127.0.0.1:1", 0)]);
+        let before = addresses.clone();
+        for wrong in ["", "10.0.0.1:80", "127.9.9.9:80", "example.org:80", "127.0.0.1:0", "127.0.0.1:1\r\nx: y"] {
+            assert_eq!(addresses.merge(&[peer(1, wrong, 9), peer(2, wrong, 9)]), [], "{wrong}");
+        }
+        addresses.merge(&[PeerAddr { label: "x\n9 y".to_owned(), ..peer(2, "127.0.0.1:2", 0) }]);
+        assert_eq!(addresses, before);
+        assert_eq!(AddressBook::from_text("1 n1 127.0.0.1:1 0\n2 n2 example.org:80 0\n"), before);
+    }
+
+    #[test]
+    fn book_holds_at_most_a_full_ring() {
+        let mut addresses = AddressBook::default();
+        addresses.merge(&Vec::from_iter((0..2_000).map(|node| peer(node, "127.0.0.1:1", 0))));
+        assert_eq!(addresses.0.len(), MAX_NODES);
+    }
+}

@@ -1,0 +1,267 @@
+//! Answers RPCs. The leader runs joins and operators' commands as ring changes, one at a time.
+//!
+//! Only a forced removal works without a leader: the node that is asked appoints new voters, and waits for their election.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value as Json, json};
+use tokio::sync::oneshot;
+
+use super::event_loop::NodeLoop;
+use super::rpc::{JoinResponse, RpcRequest};
+use crate::api::Error;
+use crate::api::error::outcome::{self, NodeFacts};
+use crate::node::{Rejection, admission};
+use crate::protocol::agent::{AgentEvent, ChangeId};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
+use crate::protocol::wire::PeerAddr;
+use crate::remote::is_node_address;
+use crate::server::service::AdminChange;
+use crate::types::{NodeId, Time, check_label};
+
+pub enum RpcReply {
+    Done(Json),
+    /// The request is for the leader, which is this other node.
+    Redirect(PeerAddr),
+}
+
+type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
+
+/// The RPCs that wait for an answer.
+#[derive(Default)]
+pub struct PendingChanges {
+    /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
+    running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
+    /// The RPCs that wait for an election, or for the leader to finish a task of its own, each with its deadline.
+    pub queued: Vec<(RpcRequest, RpcResponder, Time)>,
+}
+
+enum ChangePurpose {
+    /// An operator's command. It is answered when the change has ended.
+    Admin(AdminChange),
+    /// The join of this node. It is answered once a committed topology names the node.
+    Join(NodeId),
+}
+
+impl NodeLoop {
+    pub fn on_rpc(&mut self, request: RpcRequest, reply: RpcResponder) {
+        self.try_rpc((request, reply, self.now().monotonic.plus(QUEUE_TIMEOUT)));
+    }
+
+    pub fn retry_rpcs(&mut self) {
+        std::mem::take(&mut self.changes.queued).into_iter().for_each(|rpc| self.try_rpc(rpc));
+    }
+
+    fn try_rpc(&mut self, (request, reply, deadline): (RpcRequest, RpcResponder, Time)) {
+        let (agent, changes) = (self.node.agent(), &self.changes);
+        // Gossip may still name a leader that has lost its vote since.
+        let leader = agent.leader().filter(|leader| !agent.has_lost_vote(*leader));
+        // The leader's own tasks end soon, so it is worth waiting for them.
+        let may_wait =
+            changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
+        let begun = match &request {
+            RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
+            RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
+            RpcRequest::Identify { label } => {
+                let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
+                return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
+            }
+            RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && leader.is_none() => {
+                return match self.appoint_voters(labels) {
+                    Ok(()) => self.changes.queued.push((request, reply, deadline)),
+                    Err(error) => drop(reply.send(Err(error))),
+                };
+            }
+            // An election is under way, or this node has just started and has not heard from the leader yet.
+            _ if may_wait && leader.is_none() && self.node.missing_voters().is_empty() => {
+                return self.changes.queued.push((request, reply, deadline));
+            }
+            _ if !agent.election().is_leader() => {
+                let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
+                return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless())));
+            }
+            RpcRequest::Join { label, address } => self.begin_join(label, address),
+            RpcRequest::Change(command) => self.begin_admin(command),
+        };
+        match begun {
+            Ok((change, purpose)) => drop(self.changes.running.insert(change, (purpose, reply))),
+            Err(Error::ChangeInProgress { .. }) if may_wait => self.changes.queued.push((request, reply, deadline)),
+            Err(error) => drop(reply.send(Err(error))),
+        }
+    }
+
+    /// Begins to add a process to the ring. If it asks a second time, it has to wait until this change has ended:
+    /// it may have lost its state, and the promises made under its number must not be forgotten.
+    fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, ChangePurpose), Error> {
+        check_label(label)?;
+        let (now, committed) = (self.now(), self.node.agent().election().committed());
+        let member = admission(committed, label, committed.record().vnodes).map_err(|why| self.rejected(why))?;
+        let node = member.id;
+        let change = self.node.change_ring(&now, Change::Add(member)).map_err(|why| self.rejected(why))?;
+        // The others need its address before they hear of it, since they ask it at once.
+        self.merge_addresses(&[PeerAddr {
+            node,
+            label: label.to_owned(),
+            address: address.to_owned(),
+            since: now.wall,
+        }]);
+        Ok((change, ChangePurpose::Join(node)))
+    }
+
+    fn begin_admin(&mut self, command: &AdminChange) -> Result<(ChangeId, ChangePurpose), Error> {
+        let now = self.now();
+        let change = match command {
+            AdminChange::Remove { labels, force } => {
+                self.node.removal(&now, &self.members_named(labels)?, *force).map_err(|why| self.rejected(why))?
+            }
+            AdminChange::Repair => Change::Repair,
+            AdminChange::Clear => Change::Clear(self.node.version(&now)),
+        };
+        let change = self.node.change_ring(&now, change).map_err(|why| self.rejected(why))?;
+        Ok((change, ChangePurpose::Admin(command.clone())))
+    }
+
+    fn appoint_voters(&mut self, leavers: &[String]) -> Result<(), Error> {
+        let (now, leavers) = (self.now(), self.members_named(leavers)?);
+        self.node.appoint_voters(&now, &leavers).map_err(|why| self.rejected(why))
+    }
+
+    /// Returns the members with these names: at least one.
+    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Error> {
+        let members = &self.node.agent().election().committed().record().members;
+        let unknown = |label: &str| Error::UnknownNode {
+            label: label.to_owned(),
+            known: members.iter().map(|member| member.label.to_string()).collect(),
+        };
+        if labels.is_empty() {
+            return Err(unknown(""));
+        }
+        let find =
+            |label: &String| members.iter().find(|member| *member.label == **label).ok_or_else(|| unknown(label));
+        labels.iter().map(|label| Ok(find(label)?.id)).collect()
+    }
+
+    /// Returns the error for an RPC while this node knows no leader.
+    fn leaderless(&self) -> Error {
+        let (topology, missing) = (self.topology(), self.node.missing_voters());
+        let down = topology.record().members.iter().filter(|member| !self.is_alive(member.id));
+        let down: Vec<&str> = down.map(|member| &*member.label).collect();
+        let missing: Vec<String> = missing.into_iter().map(|voter| self.name(voter)).collect();
+        // A removal cannot begin while another change is in progress.
+        let may_remove = topology.stage().is_none();
+        let (start, all_down) = (format!("start {} again", down.join(", ")), down.join(" "));
+        let remedy = match (missing.first(), down.is_empty(), may_remove) {
+            (Some(_), false, false) => start,
+            (Some(_), false, true) => {
+                format!("{start}, or remove nodes that are permanently lost: removenode {all_down} --force")
+            }
+            // These voters are up, but have lost their votes. Any forced removal appoints others.
+            (Some(voter), true, true) => {
+                format!("stop {voter}, run removenode {voter} --force, and let it join with a new directory")
+            }
+            _ => return no_leader("this node knows no leader", "try again in a few seconds"),
+        };
+        no_leader(&format!("{} cannot vote, and the other voters are not a majority", missing.join(", ")), &remedy)
+    }
+
+    fn rejected(&self, rejection: Rejection) -> Error {
+        outcome::rejected(rejection, &|node| self.name(node))
+    }
+
+    /// Answers the RPCs that the event decides.
+    pub fn on_agent_event(&mut self, event: AgentEvent) {
+        if let AgentEvent::Committed(_) = event {
+            self.update_membership();
+        }
+        for (change, (purpose, reply)) in std::mem::take(&mut self.changes.running) {
+            match self.answer(&event, change, &purpose) {
+                Some(answer) => drop(reply.send(answer.map(RpcReply::Done))),
+                None => drop(self.changes.running.insert(change, (purpose, reply))),
+            }
+        }
+    }
+
+    /// Returns the answer to the RPC whose change is `running`, if the event decides it.
+    fn answer(&self, event: &AgentEvent, running: ChangeId, purpose: &ChangePurpose) -> Option<Result<Json, Error>> {
+        Some(match (event, purpose) {
+            (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
+                Ok(self.join_response(*node))
+            }
+            (AgentEvent::ChangeEnded { change, ended }, _) if *change == running => match (ended, purpose) {
+                (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
+                (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
+                (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
+                    Err(Error::NodeDown { label: self.name(*silent) })
+                }
+                (
+                    ChangeOutcome::Aborted { silent },
+                    ChangePurpose::Admin(AdminChange::Remove { labels, force: true }),
+                ) if !self.is_alive(*silent) && !labels.contains(&self.name(*silent)) => {
+                    let label = self.name(*silent);
+                    Err(Error::ReceiverDown { leavers: labels.iter().chain([&label]).cloned().collect(), label })
+                }
+                (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
+            },
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
+                Err(Error::Relayed { text: STEPPED_DOWN.to_owned() })
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
+    fn aborted(&self, silent: NodeId) -> Error {
+        let (label, agent) = (self.name(silent), self.node.agent());
+        if !self.is_alive(silent) || !agent.is_recovering(silent) {
+            return Error::ChangeAborted { label };
+        }
+        let awaited: Vec<String> = agent.awaited_by(silent).into_iter().map(|node| self.name(node)).collect();
+        if awaited.is_empty() {
+            Error::ReceiverNotRestored { label }
+        } else {
+            Error::ReceiverRecovering { label, awaited }
+        }
+    }
+
+    fn join_response(&self, NodeId(number): NodeId) -> Json {
+        let (copies, vnodes) = (self.topology().record().copies, self.topology().record().vnodes);
+        let (cluster, book) = (self.cluster(), self.addresses.to_vec());
+        json!(JoinResponse { cluster, copies, vnodes, number, contact: self.me().0, book })
+    }
+
+    /// Returns the result of an operator's command.
+    fn report(&self, command: &AdminChange, moved: &TransferStats) -> Json {
+        let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| {
+            json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes })
+        });
+        let pairs: Vec<Json> = pairs.collect();
+        let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
+        let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
+        match command {
+            AdminChange::Remove { labels, force: false } => json!({ "removed": labels.join(","), "pairs": pairs }),
+            AdminChange::Remove { labels, force: true } => {
+                json!({ "removed": labels.join(","), "pairs": pairs, "notes": FORCED_REMOVAL_NOTES })
+            }
+            AdminChange::Repair => json!({
+                "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
+            }),
+            AdminChange::Clear => json!({ "cleared": true }),
+        }
+    }
+}
+
+/// Returns the error for an RPC that has not reached a leader.
+pub fn no_leader(why: &str, remedy: &str) -> Error {
+    Error::NoLeader { why: why.to_owned(), remedy: remedy.to_owned() }
+}
+
+/// The warnings in the answer to a forced removal.
+const FORCED_REMOVAL_NOTES: [&str; 2] = [
+    "writes that only a dead node still had are lost; no other node can list them",
+    "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
+];
+const STEPPED_DOWN: &str =
+    "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; check /ring";
+/// The longest wait of an RPC for an election, or for the leader's own task to end.
+const QUEUE_TIMEOUT: Time = Time(10_000_000);
+const MAX_QUEUED: usize = 16;

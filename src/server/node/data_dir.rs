@@ -1,0 +1,247 @@
+//! A node's data directory: what it finds there when it starts, and what a new node begins with.
+//!
+//! | the directory | with `--join` | without |
+//! |---|---|---|
+//! | is missing or empty | it joins | it starts a new cluster |
+//! | has a log that names the node as a member | it returns, and asks there too | it returns |
+//! | has a log without the node: a join was cut off or aborted | it joins anew | it joins anew through the nodes it knows |
+//! | the same, but the node was a member | it has left: refused | refused |
+//! | has lost the log of a member | refused; with `--recover` it returns to be rebuilt | the same |
+//! | is missing, and `--recover` is given | it is rebuilt if the cluster has its name, or else joins | refused |
+//!
+//! The file FORMAT says whether the node was a member (`nodes: some`). That is written once its join can no longer be
+//! aborted. A node that joins anew gets another number and an empty log.
+
+use super::address_book::AddressBook;
+use super::rpc::JoinResponse;
+use super::{NodeError, NodeSettings};
+use crate::api::Error;
+use crate::node::{Node, NodeConfig, Now};
+use crate::protocol::agent::AgentOptions;
+use crate::protocol::election::LOST_VOTE;
+use crate::protocol::witness::Witness;
+use crate::ring::Member;
+use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
+use crate::storage::StorageError;
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::disk::MemoryDisk;
+use crate::storage::log::{Log, LogIdentity, LogOptions};
+use crate::storage::record::RecordBody;
+use crate::storage::store::StoreOptions;
+use crate::types::clock::boot_id;
+use crate::types::rng::RngStreams;
+use crate::types::sync::Arc;
+use crate::types::{Epoch, NodeId, Time, check_label};
+
+/// An open data directory, and the node that it belongs to.
+pub struct NodeDir {
+    pub directory: Directory,
+    pub settings: NodeSettings,
+    pub label: Arc<str>,
+    /// The node's number according to its log; `None` before it has joined.
+    pub number: Option<NodeId>,
+    pub has_log: bool,
+    /// The last topology in its log; an empty one if there is none.
+    topology: Topology,
+    /// True if the node is a member, and its log has lost every topology that says so.
+    has_lost_ring: bool,
+    /// A sentence about damage that the recovery of the log has found.
+    pub recovery_note: Option<String>,
+}
+
+impl NodeDir {
+    /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new cluster.
+    pub fn open(settings: &NodeSettings, joined: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
+        let (copies, vnodes) =
+            joined.map_or((settings.config.copies, settings.config.vnodes), |it| (it.copies, it.vnodes));
+        let cluster_uid =
+            joined.and_then(|it| u64::from_str_radix(&it.cluster, 16).ok()).unwrap_or_else(boot_id::random);
+        let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid };
+        let (directory, labels) = match &settings.data_dir {
+            Some(path) => Directory::open(path, &fresh)?,
+            None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
+        };
+        directory.check_flags(settings.copies, settings.vnodes)?;
+        let given = settings.label();
+        check_label(&given).map_err(Error::from)?;
+        let label: Arc<str> = match &labels[..] {
+            [] => given.into(),
+            [kept] if settings.flags.id.is_none() || *kept == given => kept.as_str().into(),
+            [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
+            _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
+        };
+        let (settings, has_log) = (settings.clone(), Log::exists(&*directory.disk, &label)?);
+        let (topology, has_lost_ring) = (Topology::empty(copies, vnodes), false);
+        let mut dir =
+            NodeDir { directory, settings, label, number: None, has_log, topology, has_lost_ring, recovery_note: None };
+        let was_member = dir.directory.has_nodes();
+        let has_lost_log = was_member && !has_log;
+        if has_lost_log && !dir.settings.config.recover_prefix {
+            return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
+        }
+        dir.directory.vacate_if_removed(&dir.label)?;
+        if has_lost_log {
+            Log::mark_lost(&*dir.directory.disk, &dir.label)?;
+            dir.has_log = true;
+        }
+        let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
+        dir.topology = topology.unwrap_or(dir.topology);
+        dir.number = dir.topology.find(&dir.label).map(|member| member.id);
+        if dir.number.is_none() && was_member {
+            dir.number = Some(dir.number_from_addresses(is_rolled_back)?);
+            dir.has_lost_ring = true;
+        }
+        Ok(dir)
+    }
+
+    /// Returns the number of a member whose last topology does not name it, if its log has lost the one that did.
+    fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
+        let (label, directory, topology) = (self.label.to_string(), self.settings.place(), &self.topology);
+        // An earlier node of the same name has a lower number.
+        let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
+        match own.filter(|own| is_rolled_back && own.node >= topology.record().next_node) {
+            Some(own) => Ok(own.node),
+            None if topology.epoch() == Epoch(0) => Err(NodeError::NoIdentity { label, directory }),
+            None => Err(NodeError::HasLeft { label, directory }),
+        }
+    }
+
+    /// Makes a new directory that of a member which has lost all its files. `addresses` has the member's number.
+    pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
+        Log::mark_lost(&*self.directory.disk, &self.label)?;
+        self.save_addresses(addresses)?;
+        self.directory.finish_creation()?;
+        self.directory.set_has_nodes(true)
+    }
+
+    /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
+    fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
+        let identity = LogIdentity { directory: self.label.to_string(), uid: self.uid() };
+        let (mut last, mut is_rolled_back) = (None, false);
+        let (_, recovered) =
+            Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| match record.body {
+                RecordBody::Topology { encoded } => last = Some(encoded),
+                RecordBody::Ballot { encoded } => is_rolled_back = encoded == LOST_VOTE,
+                _ => {}
+            })?;
+        // This opening cuts a damaged log, so the next one has nothing to report.
+        self.recovery_note = recovered.note(&self.label);
+        Ok((last.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
+    }
+
+    /// Returns the number of the cluster.
+    pub fn cluster(&self) -> u64 {
+        self.directory.format.cluster_uid
+    }
+
+    fn uid(&self) -> u64 {
+        node_uid(self.cluster(), &self.label, NodeId(0))
+    }
+
+    fn log_options(&self) -> LogOptions {
+        let config = &self.settings.config;
+        LogOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..LogOptions::default() }
+    }
+
+    pub fn load_addresses(&self) -> Result<AddressBook, StorageError> {
+        Ok(AddressBook::from_text(&self.directory.read_note(Note::Peers)?))
+    }
+
+    pub fn save_addresses(&self, addresses: &AddressBook) -> Result<(), StorageError> {
+        self.directory.write_note(Note::Peers, &addresses.to_text())
+    }
+
+    /// Saves the marks that `node` knows. A failure is no error: older marks only miss more rollbacks.
+    pub fn save_marks(&self, node: &Node) {
+        let _ = self.directory.update_note(Note::Marks, &node.witness().to_text());
+    }
+
+    /// Opens the node `id`, which joins through `contact`. If it `is_founder` of a cluster, that is durable on return.
+    pub fn open_node(
+        &self,
+        id: NodeId,
+        is_founder: bool,
+        contact: Option<NodeId>,
+        now: Now,
+    ) -> Result<Node, NodeError> {
+        let cache_entries = self.settings.config.cache_entries;
+        let config = NodeConfig {
+            disk: Arc::clone(&self.directory.disk),
+            id,
+            label: Arc::clone(&self.label),
+            uid: self.uid(),
+            store: StoreOptions { log: self.log_options(), cache_entries, shards: SHARDS },
+            topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
+            contact,
+            agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
+            hints: self.settings.config.hints,
+            // No term is as high as the wall clock in microseconds.
+            newest_term: self.settings.is_alone.then_some(now.wall.0),
+            witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),
+            boot: boot_id::id(),
+            is_first: self.directory.is_new,
+            // Every start has its own randomness.
+            rng: RngStreams::new(boot_id::random()).stream(&format!("node {}", id.0)),
+        };
+        let (node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
+        recovered.rollback_note(&self.label).inspect(|note| (self.settings.print)(note));
+        if self.directory.is_new {
+            self.directory.finish_creation()?;
+        }
+        if is_founder {
+            self.directory.set_has_nodes(true)?;
+        }
+        Ok(node)
+    }
+
+    /// Returns the topology that the node adopts unless its log has a newer one: a ring of itself, or an empty one.
+    fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
+        let Manifest { copies, vnodes, .. } = self.directory.format;
+        let (empty, next) = (Topology::empty(copies, vnodes).record().clone(), self.topology.next_record());
+        let (members, voters) = (vec![Member { id, label: Arc::clone(&self.label), vnodes }], vec![id]);
+        if is_founder || self.has_lost_ring && self.settings.is_alone {
+            // No other node is left to tell it the ring.
+            TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters, ..empty }
+        } else if self.settings.is_alone && next.next_members() == members && next.voters != voters {
+            // The only voter was leaving when this node lost its vote, so it could not hand its own over.
+            TopologyRecord { members, voters, change: None, dead: Vec::new(), ..next }
+        } else {
+            empty
+        }
+    }
+}
+
+/// The shards of the node's table. Only one thread uses it.
+const SHARDS: usize = 16;
+/// The silence after which a ring change is aborted, or goes on without that node. It is long, because the processes
+/// share one machine and its disk.
+const CHANGE_TIMEOUT: Time = Time(5_000_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::ClusterConfig;
+    use crate::protocol::message::Request;
+    use crate::server::node::NodeFlags;
+
+    #[test]
+    fn last_member_votes_once_it_is_started_alone() {
+        let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
+        let start = |is_alone| {
+            let (flags, data_dir) = (NodeFlags { port: 1, id: None, join: None }, Some(directory.path().into()));
+            let (config, print) = (ClusterConfig::default(), |_: &str| {});
+            let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
+            let dir = NodeDir::open(&settings, None).unwrap();
+            dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::SECOND)).unwrap()
+        };
+        let node = start(false);
+        let record = TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };
+        node.replica().stage(Time(0), &Request::Fence { topology: Arc::new(Topology::new(record)) }).unwrap();
+        node.replica().mark_rolled_back().unwrap();
+        node.replica().store().sync().unwrap();
+        drop(node);
+        assert_eq!(start(false).missing_voters(), [left].into());
+        let node = start(true);
+        assert_eq!((&node.replica().topology().record().voters, node.outage()), (&vec![me], None));
+    }
+}

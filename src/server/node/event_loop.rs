@@ -1,0 +1,380 @@
+//! The node's thread: it passes all waiting inputs to the [`Node`], commits once for all of them, and sends the
+//! outputs.
+//!
+//! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
+//! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::NodeError;
+use super::address_book::AddressBook;
+use super::changes::PendingChanges;
+use super::data_dir::NodeDir;
+use super::handle::NodeHandle;
+use super::operations::{KeyRequest, PendingOperations};
+use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
+use crate::api::Error;
+use crate::api::error::outcome::NodeFacts;
+use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
+use crate::protocol::agent::AgentMessage;
+use crate::protocol::envelope::{Body, RequestId};
+use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
+use crate::remote::Identity;
+use crate::ring::topology::Topology;
+use crate::server::limits::ByteBudget;
+use crate::types::clock::time::{MonotonicClock, wall_clock};
+use crate::types::sync::Arc;
+use crate::types::{NodeId, Time};
+
+/// An input to the event loop. A permit holds its share of the queue's [`ByteBudget`].
+pub enum NodeInput {
+    /// Messages of other nodes.
+    Frames(Vec<Frame>, OwnedSemaphorePermit),
+    /// A client's request.
+    Request(KeyRequest, OwnedSemaphorePermit),
+    /// A rare task, such as a status page or an RPC.
+    Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
+}
+
+/// The reason why a node has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum NodeExit {
+    /// The process got a signal.
+    Stopped,
+    /// The node was removed from the ring.
+    Left,
+    /// The ring has gone on without the joining node.
+    JoinAborted,
+}
+
+/// A running node.
+pub struct NodeLoop {
+    pub node: Node,
+    pub dir: NodeDir,
+    pub addresses: AddressBook,
+    pub operations: PendingOperations,
+    pub changes: PendingChanges,
+    pub is_stopping: bool,
+    /// True once the node's join can no longer be aborted.
+    pub is_member: bool,
+    peers: Peers,
+    clock: MonotonicClock,
+    inputs: Receiver<NodeInput>,
+    /// The time at which the addresses are next sent to all peers.
+    announce_at: Time,
+    /// The nodes that were out of the ring at the last announcement.
+    removed: BTreeSet<NodeId>,
+    /// The time of each node's last message from within the ring. It is forgotten after [`MAX_LINGER`].
+    heard_at: BTreeMap<NodeId, Time>,
+    /// The time at which this node saw that it is out of the ring.
+    left_at: Option<Time>,
+    printed_outage: Option<NodeOutage>,
+}
+
+impl NodeLoop {
+    /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
+    pub fn open(dir: NodeDir, number: Option<NodeId>, address: &str) -> Result<(NodeLoop, NodeHandle), NodeError> {
+        let (me, clock) = (number.unwrap_or(NodeId(1)), MonotonicClock::start());
+        let (now, mut addresses) = (Now::new(clock.now(), wall_clock()), dir.load_addresses()?);
+        addresses.set_own(PeerAddr {
+            node: me,
+            label: dir.label.to_string(),
+            address: address.into(),
+            since: now.wall,
+        });
+        let others = || addresses.0.values().filter(|peer| peer.node != me);
+        let node = dir.open_node(me, number.is_none(), others().next().map(|peer| peer.node), now)?;
+        let mut peers = Peers { cluster: dir.cluster(), links: BTreeMap::new(), print: dir.settings.print };
+        others().for_each(|peer| peers.set_address(peer.clone()));
+        // If this fails, the peers send their addresses again.
+        let _ = dir.save_addresses(&addresses);
+        let ((sender, inputs), identity) =
+            (sync_channel(MAX_INPUTS), Identity { cluster: dir.cluster(), node: Some(me) });
+        let mut event_loop = NodeLoop {
+            node,
+            dir,
+            addresses,
+            operations: PendingOperations::default(),
+            changes: PendingChanges::default(),
+            is_stopping: false,
+            is_member: false,
+            peers,
+            clock,
+            inputs,
+            announce_at: Time(0),
+            removed: BTreeSet::new(),
+            heard_at: BTreeMap::new(),
+            left_at: None,
+            printed_outage: None,
+        };
+        // Nodes listen on this machine only.
+        event_loop.node.share_clock();
+        event_loop.update_membership();
+        Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new(MAX_QUEUED_BYTES) }))
+    }
+
+    /// Returns the number of the cluster in hexadecimal.
+    pub fn cluster(&self) -> String {
+        format!("{:016x}", self.dir.cluster())
+    }
+
+    pub fn now(&self) -> Now {
+        Now::new(self.clock.now(), wall_clock())
+    }
+
+    pub fn me(&self) -> NodeId {
+        self.node.replica().id()
+    }
+
+    /// Returns the newest committed topology that the node knows.
+    pub fn topology(&self) -> Arc<Topology> {
+        self.node.replica().topology()
+    }
+
+    /// Tells the user when the node stops serving, and why, and when it serves again.
+    fn print_outage(&mut self) {
+        let outage = self.node.outage();
+        if outage != self.printed_outage {
+            let line = outage.as_ref().map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
+            (self.dir.settings.print)(&line);
+            self.printed_outage = outage;
+        }
+    }
+
+    /// Runs until the node is stopped or is out of the ring, then syncs and closes its log.
+    pub fn run(mut self) -> Result<NodeExit, Error> {
+        // A node that is alone has no leader to wait for.
+        if matches!(&*self.topology().nodes(), [only] if only.id == self.me()) {
+            self.node.hurry(&self.now());
+        }
+        loop {
+            self.receive_inputs();
+            let now = self.now();
+            if self.node.wake_at() <= now.monotonic {
+                self.node.on_time(&now);
+            }
+            self.flush_outputs();
+            if !self.is_member {
+                self.update_membership();
+            }
+            self.print_outage();
+            self.retry_rpcs();
+            if self.announce_at <= now.monotonic {
+                self.announce(now.monotonic);
+            }
+            if let Some(exit) = self.exit(now.monotonic) {
+                return self.close().map(|()| exit);
+            }
+        }
+    }
+
+    /// Begins a graceful stop: the running operations may still end.
+    pub fn stop(&mut self) {
+        if !mem::replace(&mut self.is_stopping, true) {
+            self.node.leave(&self.now());
+        }
+    }
+
+    /// Returns the reason to end, once there is one and the node's work is done.
+    fn exit(&mut self, now: Time) -> Option<NodeExit> {
+        let (me, agent, is_idle) = (self.me(), self.node.agent(), self.node.tasks().len() == 0);
+        if !self.is_removed(me) && !agent.membership().is_removed(me) {
+            return (self.is_stopping && is_idle).then_some(NodeExit::Stopped);
+        }
+        if !self.is_member && !self.is_stopping {
+            return Some(NodeExit::JoinAborted);
+        }
+        if self.left_at.is_none() {
+            // It may know this only from gossip. Its next start needs the topology that says so.
+            for &to in self.addresses.0.keys().filter(|node| **node != me) {
+                let body = Body::Agent(AgentMessage::Fetch);
+                self.send_all(&[Envelope {
+                    from: me,
+                    run: self.node.run(),
+                    log: None,
+                    future: None,
+                    to,
+                    request_id: RequestId::Agent,
+                    body,
+                }]);
+            }
+        }
+        // Others may still ask it, and it may lead the change that removes it.
+        let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
+        (now >= self.left_at.get_or_insert(now).plus(linger) && is_idle).then_some(NodeExit::Left)
+    }
+
+    /// Returns true if `node` was in the ring, and is no longer.
+    fn is_removed(&self, node: NodeId) -> bool {
+        let topology = self.topology();
+        node < topology.record().next_node && topology.label(node).is_none()
+    }
+
+    /// Records durably that the node is a member, once its join can no longer be aborted.
+    pub fn update_membership(&mut self) {
+        self.is_member |= self.node.is_member();
+        if self.is_member {
+            // After a failure the next topology tries again.
+            let _ = self.dir.directory.set_has_nodes(true);
+        }
+    }
+
+    /// Waits for an input or for the node's next timer, then handles the inputs that are there.
+    fn receive_inputs(&mut self) {
+        let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
+        let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
+        match self.inputs.recv_timeout(Duration::from_micros(wait.min(max_wait).0)) {
+            Ok(input) => self.on_input(input),
+            Err(RecvTimeoutError::Timeout) => return,
+            Err(RecvTimeoutError::Disconnected) => return self.stop(),
+        }
+        for _ in 0..MAX_INPUTS_PER_COMMIT {
+            let Ok(input) = self.inputs.try_recv() else { return };
+            self.on_input(input);
+        }
+    }
+
+    fn on_input(&mut self, input: NodeInput) {
+        match input {
+            NodeInput::Frames(frames, _permit) => frames.into_iter().for_each(|frame| match frame {
+                Frame::Envelope(envelope) => self.on_envelope(envelope),
+                Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
+            }),
+            NodeInput::Request(request, _permit) => self.on_request(request),
+            NodeInput::Run(task) => task(self),
+        }
+    }
+
+    /// Passes on a message of another node, unless that node was removed and has had its time to finish.
+    ///
+    /// Nodes that were removed by force and started again may have formed a second cluster. Its epoch can be the
+    /// higher one, so its topology would replace the true one, and could clear all keys.
+    fn on_envelope(&mut self, envelope: Envelope) {
+        let (now, from) = (self.now(), envelope.from);
+        if !self.is_removed(from) {
+            self.heard_at.insert(from, now.monotonic);
+        } else if !self.heard_at.contains_key(&from) {
+            return self.node.turn_away(&now, envelope);
+        }
+        self.node.receive(&now, envelope);
+    }
+
+    pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
+        let (me, own) = (self.me(), self.addresses.get(self.me()).cloned());
+        let changed = self.addresses.merge(heard);
+        let moved = changed.iter().filter(|node| **node != me).filter_map(|node| self.addresses.get(*node));
+        moved.for_each(|peer| self.peers.set_address(peer.clone()));
+        if let Some(own) = own.filter(|_| changed.contains(&me)) {
+            // An earlier process of this node had a clock that was ahead.
+            self.addresses.set_own(own);
+        }
+        if !changed.is_empty() {
+            let _ = self.dir.save_addresses(&self.addresses);
+            self.announce_at = Time(0);
+        }
+    }
+
+    /// Sends all addresses to all peers, since a node may be new or may have moved.
+    fn announce(&mut self, now: Time) {
+        self.announce_at = now.plus(ANNOUNCE_INTERVAL);
+        self.dir.save_marks(&self.node);
+        self.heard_at.retain(|_, heard_at| now.since(*heard_at) < MAX_LINGER);
+        // A removed node is forgotten one announcement later: it has to hear of its removal first.
+        for node in mem::take(&mut self.removed) {
+            if self.is_removed(node) {
+                self.peers.links.remove(&node);
+                self.addresses.0.remove(&node);
+            }
+        }
+        self.removed = self.addresses.0.keys().copied().filter(|node| self.is_removed(*node)).collect();
+        let mut frame = Vec::new();
+        if PeerList(self.addresses.to_vec()).encode(&mut frame).is_ok() {
+            self.peers.links.keys().for_each(|node| self.peers.send(*node, frame.clone()));
+        }
+    }
+
+    /// Handles the node's outputs and commits, until it has no more. Then sends its messages.
+    fn flush_outputs(&mut self) {
+        let (mut envelopes, mut outputs) = (Vec::new(), Vec::new());
+        loop {
+            self.node.swap_outputs(&mut outputs);
+            let is_quiet = outputs.is_empty();
+            for output in outputs.drain(..) {
+                match output {
+                    NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
+                    NodeOutput::Send(envelope) => envelopes.push(envelope),
+                    NodeOutput::Answer(answer) => self.on_answer(*answer),
+                    NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
+                    NodeOutput::Event(NodeEvent::RolledBack { witness }) => (self.dir.settings.print)(&format!(
+                        "note: {} has seen a newer log of this node, so this one may be from a backup. \
+                         The node recovers the rest from other replicas, if there are any.",
+                        self.name(witness)
+                    )),
+                    NodeOutput::Event(_) => {}
+                }
+            }
+            // A commit begins only after the node has received all messages to itself.
+            if is_quiet && self.node.begin_commit().is_none() {
+                return self.send_all(&envelopes);
+            }
+            self.node.commit(&self.now());
+        }
+    }
+
+    /// Sends messages in as few batches as their size allows.
+    fn send_all(&self, envelopes: &[Envelope]) {
+        let mut batches: BTreeMap<NodeId, Vec<u8>> = BTreeMap::new();
+        for envelope in envelopes {
+            let batch = batches.entry(envelope.to).or_default();
+            if let Err(error) = envelope.encode(batch) {
+                self.peers.report_unsent(envelope.to, &self.name(envelope.to), error);
+            }
+            if batch.len() >= BATCH_BYTES {
+                self.peers.send(envelope.to, mem::take(batch));
+            }
+        }
+        batches.into_iter().for_each(|(to, batch)| self.peers.send(to, batch));
+    }
+
+    /// Records a clean stop in the log, and closes it.
+    fn close(self) -> Result<(), Error> {
+        let store = self.node.replica().store();
+        // A failed log reports its error in the last sync.
+        let _ = store.sync();
+        let _ = store.log_close(self.now().wall);
+        let _ = store.log_boot(None);
+        store.sync()?;
+        self.dir.save_marks(&self.node);
+        self.peers.finish();
+        Ok(())
+    }
+}
+
+impl NodeFacts for NodeLoop {
+    fn name(&self, node: NodeId) -> String {
+        let label = self.topology().label(node).map(|label| label.to_string());
+        label.or_else(|| Some(self.addresses.get(node)?.label.clone())).unwrap_or_else(|| node.0.to_string())
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.node.agent().membership().is_up(node)
+    }
+}
+
+/// The capacity of the queue of inputs.
+const MAX_INPUTS: usize = 65_536;
+const MAX_INPUTS_PER_COMMIT: usize = 1_024;
+const ANNOUNCE_INTERVAL: Time = Time(5_000_000);
+/// The time for which a removed node still listens.
+const LINGER: Time = Time(2_000_000);
+/// The same, while it leads the change that removes it.
+const MAX_LINGER: Time = Time(15_000_000);
+/// The interval at which queued RPCs are tried again.
+const RPC_RETRY: Time = Time(20_000);
+/// The longest sleep of the loop.
+const MAX_WAIT: Time = Time(1_000_000);

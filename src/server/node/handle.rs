@@ -1,0 +1,146 @@
+//! The HTTP server's view of a running node: it queues each request for the event loop, and awaits the answer.
+
+use std::sync::mpsc::SyncSender;
+
+use serde_json::Value as Json;
+use tokio::sync::oneshot;
+
+use super::changes::{RpcReply, no_leader};
+use super::event_loop::{NodeInput, NodeLoop};
+use super::operations::{KeyOutcome, KeyRequest};
+use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
+use crate::api::Error;
+use crate::api::recording::Recording;
+use crate::node::ClientOp;
+use crate::protocol::wire::Frames;
+use crate::remote::Identity;
+use crate::server::limits::ByteBudget;
+use crate::server::service::{
+    AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
+};
+use crate::types::{Key, Time, TokenRange, Value};
+
+/// The sending end of the event loop's queue.
+#[derive(Clone)]
+pub struct NodeHandle {
+    pub identity: Identity,
+    pub inputs: SyncSender<NodeInput>,
+    pub budget: ByteBudget,
+}
+
+impl NodeHandle {
+    /// Asks the node to stop gracefully, if it still runs.
+    pub fn stop(&self) {
+        let _ = self.inputs.send(NodeInput::Run(Box::new(NodeLoop::stop)));
+    }
+
+    /// Runs `task` on the node's thread, and awaits what it sends. Fails if the node is overloaded or gone.
+    async fn run<T: Send + 'static>(
+        &self,
+        task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
+    ) -> Result<T, Error> {
+        let (reply, answer) = oneshot::channel();
+        self.inputs.try_send(NodeInput::Run(Box::new(|node| task(node, reply)))).map_err(|_| OVERLOADED)?;
+        answer.await.map_err(|_| OVERLOADED)
+    }
+
+    async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Result<T, Error> {
+        self.run(|node, reply| drop(reply.send(read(node)))).await
+    }
+
+    async fn request(&self, key: Key, op: ClientOp, options: CallOptions) -> KeyOutcome {
+        let is_read = matches!(op, ClientOp::Get);
+        let value_bytes = if let ClientOp::Put { value: Some(value), .. } = &op { value.len() } else { 0 };
+        let permit = self.budget.reserve(key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
+        let (reply, outcome) = oneshot::channel();
+        self.inputs
+            .try_send(NodeInput::Request(KeyRequest { key, op, options, reply }, permit))
+            .map_err(|_| OVERLOADED)?;
+        // Only a node that has crashed does not answer. Then the outcome is unknown.
+        outcome.await.map_err(|_| match is_read {
+            true => Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
+            false => Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
+        })?
+    }
+
+    /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
+    async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
+        let (request, failed) = (rpc.request.clone(), |why: &str| no_leader(why, TRY_AGAIN));
+        let leader = match self.run(|node, reply| node.on_rpc(request, reply)).await?? {
+            RpcReply::Done(json) => return Ok(sorted(json)),
+            RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
+            RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
+        };
+        let (identity, address) = (Identity { node: Some(leader.node), ..self.identity }, leader.address.clone());
+        let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
+        forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?.map_err(|error| match error {
+            RpcError::Refused(text) => Error::Relayed { text },
+            error => failed(&format!("{} does not answer: {error}", leader.address)),
+        })
+    }
+}
+
+impl Service for NodeHandle {
+    async fn get(&self, key: Key, options: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
+        self.request(key, ClientOp::Get, options).await.map(|(found, _, quorum)| (found, quorum))
+    }
+
+    async fn write(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        ttl: Option<Time>,
+        options: CallOptions,
+    ) -> Result<(WriteResult, QuorumInfo), Error> {
+        let op = if value.is_some() { ClientOp::Put { value, expires: ttl } } else { ClientOp::Delete };
+        let (_, written, quorum) = self.request(key, op, options).await?;
+        Ok((written.ok_or(OVERLOADED)?, quorum))
+    }
+
+    async fn view(&self, view: StatusView) -> Result<Json, Error> {
+        self.inspect(move |node| node.view(view)).await.map(sorted)
+    }
+
+    async fn snapshot(&self) -> Result<Recording, Error> {
+        self.inspect(NodeLoop::snapshot).await
+    }
+
+    async fn metrics(&self) -> String {
+        self.inspect(NodeLoop::metrics).await.unwrap_or_default()
+    }
+
+    async fn health(&self) -> Result<(), Error> {
+        self.inspect(|it| it.node.outage()).await?.map_or(Ok(()), |outage| Err(outage.into()))
+    }
+
+    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
+        let all = [TokenRange::ALL];
+        self.inspect(move |it| it.node.replica().store().list(&all, after.as_ref(), limit, it.now().wall)).await
+    }
+
+    async fn change(&self, change: AdminChange) -> Result<Json, Error> {
+        self.call(Rpc::new(RpcRequest::Change(change))).await
+    }
+}
+
+impl PeerService for NodeHandle {
+    fn identity(&self) -> Identity {
+        self.identity
+    }
+
+    async fn receive_frames(&self, bytes: Vec<u8>) -> bool {
+        let Ok(frames) = Frames::new(&bytes).collect() else { return false };
+        // Frames are lost while the queue is full or after the node has ended, as any message may be.
+        let _ = self.budget.reserve(bytes.len()).map(|permit| self.inputs.try_send(NodeInput::Frames(frames, permit)));
+        true
+    }
+
+    async fn admit(&self, body: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let rpc =
+            serde_json::from_slice(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
+        Ok(self.call(rpc).await?.to_string().into_bytes())
+    }
+}
+
+const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
+const TRY_AGAIN: &str = "try again in a few seconds";

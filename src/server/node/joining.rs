@@ -1,0 +1,202 @@
+//! Finds a starting node's identity: from its directory, from the cluster that it joins, or as the first of a new one.
+
+use std::sync::mpsc::channel;
+use std::thread;
+use std::time::Duration;
+
+use super::address_book::AddressBook;
+use super::data_dir::NodeDir;
+use super::event_loop::NodeInput;
+use super::handle::NodeHandle;
+use super::rpc::{JoinResponse, Rpc, RpcError, RpcRequest};
+use super::{NodeError, NodeSettings};
+use crate::api::Error;
+use crate::api::error::unchanged;
+use crate::protocol::wire::PeerAddr;
+use crate::remote::Identity;
+use crate::storage::StorageError;
+use crate::storage::directory::FORMAT;
+use crate::types::clock::time::MonotonicClock;
+use crate::types::{NodeId, Time, check_label};
+
+/// Opens the directory, and returns it with the node's number; with none if the node is to start a new cluster.
+///
+/// The node listens at `address`. If it `rejoins`, the number in its log no longer counts.
+pub fn find_identity(
+    settings: &NodeSettings,
+    address: &str,
+    rejoins: bool,
+) -> Result<(NodeDir, Option<NodeId>), NodeError> {
+    let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+    if let Some(contact) = settings.flags.join.as_ref().filter(|_| !exists && settings.config.recover_prefix) {
+        exists = reclaim_identity(settings, contact, address)?;
+    } else if !exists && settings.config.recover_prefix {
+        // The operator means to rebuild a member, and would get a second cluster that acknowledges writes.
+        return Err(NodeError::NothingToRecover { directory: settings.place() });
+    }
+    let (dir, joined) = if let Some(contact) = settings.flags.join.clone().filter(|_| !exists) {
+        // A new directory takes its settings from the cluster, so the join comes first.
+        check_label(&settings.label()).map_err(Error::from)?;
+        let joined = join(settings, &[contact], None, address)?;
+        (NodeDir::open(settings, Some(&joined))?, joined)
+    } else {
+        let dir = NodeDir::open(settings, None)?;
+        let known = dir.load_addresses()?;
+        let others = known.0.values().map(|peer| &peer.address).filter(|other| *other != address);
+        let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
+        if let Some(number) = dir.number.filter(|_| !rejoins) {
+            find_peers(&dir, known, contacts, number, address)?;
+            return Ok((dir, Some(number)));
+        }
+        if !exists || !dir.has_log && contacts.is_empty() {
+            (settings.print)(&format!("starting a new cluster; to add a node: kvsim node PORT --join {address}"));
+            return Ok((dir, None));
+        }
+        let joined = join(settings, &contacts, Some(&dir), address)?;
+        if dir.has_log {
+            dir.directory.remove_node(&dir.label)?;
+        }
+        (dir, joined)
+    };
+    let mut addresses = AddressBook::default();
+    addresses.merge(&joined.book);
+    dir.save_addresses(&addresses)?;
+    Ok((dir, Some(NodeId(joined.number))))
+}
+
+/// Creates the directory of a member that has lost its own. Returns false if the cluster has no member of its name.
+fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
+    let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
+    let answer = Rpc::new(RpcRequest::Identify { label: settings.label() }).send(contact, None);
+    let answer = answer.map_err(|error| no_contact(error.to_string()))?;
+    let member: Option<JoinResponse> = serde_json::from_value(answer).map_err(|error| no_contact(error.to_string()))?;
+    let Some(member) = member else { return Ok(false) };
+    let mut addresses = AddressBook::default();
+    addresses.merge(&member.book);
+    // The address that the cluster knows wins, so that a process which still runs there is found.
+    let (node, label) = (NodeId(member.number), settings.label());
+    addresses.merge(&[PeerAddr { node, label, address: address.to_owned(), since: Time(0) }]);
+    NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
+    Ok(true)
+}
+
+/// Asks the `contacts` of a returning node for the present addresses, and checks that no other process is this node.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is starting")]
+fn find_peers(
+    dir: &NodeDir,
+    mut known: AddressBook,
+    contacts: Vec<String>,
+    number: NodeId,
+    address: &str,
+) -> Result<(), NodeError> {
+    let (cluster, directory) = (dir.cluster(), dir.settings.place());
+    let ask = move |address: &str, node| Rpc::new(RpcRequest::Peers).send(address, Some(Identity { cluster, node }));
+    let (sender, answers) = channel();
+    for (contact, sender) in contacts.into_iter().zip(std::iter::repeat(sender)) {
+        thread::spawn(move || drop(sender.send((ask(&contact, None), contact))));
+    }
+    for (answer, address) in answers {
+        match answer {
+            Ok(_) if dir.settings.is_alone => return Err(NodeError::NotAlone { address }),
+            Ok(peers) => drop(known.merge(&serde_json::from_value::<Vec<PeerAddr>>(peers).unwrap_or_default())),
+            // A member that accepts the connection and then hangs is still there.
+            Err(RpcError::Transport(ureq::Error::Timeout(step)))
+                if dir.settings.is_alone && step != ureq::Timeout::Connect =>
+            {
+                return Err(NodeError::NotAlone { address });
+            }
+            Err(RpcError::OtherNode) if dir.settings.flags.join.as_ref() == Some(&address) => {
+                return Err(NodeError::OtherCluster { address, directory });
+            }
+            Err(_) => {}
+        }
+    }
+    if let Some(PeerAddr { label, address, .. }) = known.get(number).filter(|own| own.address != address).cloned() {
+        // A process that was started together with this one, from a copy of the directory, may not listen yet.
+        for nth in 0..DUPLICATE_TRIES {
+            thread::sleep(if nth == 0 { Duration::ZERO } else { RETRY_DELAY });
+            if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_))) {
+                return Err(NodeError::Running { label, address, directory });
+            }
+        }
+    }
+    match dir.save_addresses(&known) {
+        // The old file stays, and the peers send the rest again.
+        Err(StorageError::NoRoom { .. }) => Ok(()),
+        saved => Ok(saved?),
+    }
+}
+
+/// Asks `contact` for the addresses until it answers, and passes them to the running node.
+///
+/// The contact may have been silent when this node started. If all nodes have moved, there is no other way to find them.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
+pub fn keep_asking(contact: &str, node: &NodeHandle) {
+    let cluster = Identity { node: None, ..node.identity };
+    let peers: Vec<PeerAddr> = loop {
+        match Rpc::new(RpcRequest::Peers).send(contact, Some(cluster)) {
+            Ok(peers) => break serde_json::from_value(peers).unwrap_or_default(),
+            Err(RpcError::OtherNode) => return,
+            Err(RpcError::Transport(_) | RpcError::Refused(_)) => thread::sleep(RETRY_DELAY),
+        }
+    };
+    // This fails only if the node has ended.
+    _ = node.inputs.send(NodeInput::Run(Box::new(move |node| node.merge_addresses(&peers))));
+}
+
+/// Asks the contacts to add this node to the ring, until one has begun that, refuses for good, or none answers.
+///
+/// A node that has a directory already joins only that directory's cluster.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find out when the cluster is ready")]
+fn join(
+    settings: &NodeSettings,
+    contacts: &[String],
+    dir: Option<&NodeDir>,
+    address: &str,
+) -> Result<JoinResponse, NodeError> {
+    let label = dir.map_or_else(|| settings.label(), |dir| dir.label.to_string());
+    let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: address.to_owned() });
+    let (cluster, clock) = (dir.map(|dir| Identity { cluster: dir.cluster(), node: None }), MonotonicClock::start());
+    loop {
+        let mut last_error = None;
+        for address in contacts.iter().cloned() {
+            last_error = match rpc.send(&address, cluster) {
+                Ok(response) => {
+                    let why = |error| format!("invalid reply to the join request ({error})");
+                    return serde_json::from_value(response)
+                        .map_err(|it| NodeError::NoContact { address, why: why(it) });
+                }
+                Err(RpcError::Refused(text)) => {
+                    // A joining node has no data that could have changed.
+                    let text = text.replace(unchanged(true), "");
+                    // Only a new directory can become that of a member, and only under the member's exact name.
+                    let can_rebuild = dir.is_none() && settings.data_dir.is_some();
+                    if can_rebuild && text.starts_with(&format!("KV-E134 node '{label}'")) {
+                        return Err(NodeError::NameTaken { label, address });
+                    }
+                    if !TRANSIENT_CODES.iter().any(|code| text.starts_with(code)) || clock.now() >= JOIN_TIMEOUT {
+                        return Err(NodeError::Refused(text));
+                    }
+                    (settings.print)(&format!("{address} replied: {text}; retrying"));
+                    None
+                }
+                Err(RpcError::OtherNode) => Some(NodeError::OtherCluster { address, directory: settings.place() }),
+                Err(error) => Some(NodeError::NoContact { address, why: error.to_string() }),
+            };
+        }
+        if let Some(error) = last_error.filter(|_| clock.now() >= CONTACT_TIMEOUT) {
+            return Err(error);
+        }
+        thread::sleep(RETRY_DELAY);
+    }
+}
+
+/// The errors that pass by themselves: there is no leader yet, or the ring is changing.
+const TRANSIENT_CODES: [&str; 4] = ["KV-E136", "KV-E203", "KV-E204", "KV-E301"];
+/// The longest wait of a joining node for an election or another ring change.
+const JOIN_TIMEOUT: Time = Time(120_000_000);
+/// The longest wait for a contact that does not answer.
+const CONTACT_TIMEOUT: Time = Time(5_000_000);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The number of tries at the address where the node ran last.
+const DUPLICATE_TRIES: usize = 5;

@@ -1,0 +1,116 @@
+//! A node's reports on itself: its JSON pages, its picture of the cluster and its metrics.
+
+use std::cell::LazyCell;
+
+use serde_json::{Value as Json, json};
+
+use super::event_loop::NodeLoop;
+use crate::api::error::outcome::NodeFacts;
+use crate::api::recording::{RecordedEvent, Recording, figures_event, view_of};
+use crate::api::summary::primary_shares;
+use crate::protocol::membership::{MemberState, MemberView};
+use crate::ring::topology::Stage;
+use crate::server::prometheus::{family, figure};
+use crate::server::service::StatusView;
+use crate::storage::StorageError;
+
+impl NodeLoop {
+    /// Returns the page `/status`, `/ring` or `/members`.
+    pub fn view(&self, view: StatusView) -> Json {
+        let (topology, agent) = (self.topology(), self.node.agent());
+        // Counting locks every shard of the table, and only one page needs it.
+        let stats = LazyCell::new(|| self.node.replica().store().stats());
+        let (record, stage, counts) = (topology.record(), topology.stage().map(Stage::name), &self.operations);
+        let address = |node| self.addresses.get(node).map(|peer| &peer.address);
+        match view {
+            StatusView::Status => json!({
+                "node": &*self.dir.label, "number": self.me().0, "address": address(self.me()), "state": self.state(),
+                "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
+                "leader": agent.leader().map(|leader| self.name(leader)), "term": agent.election().term(),
+                "keys": stats.keys, "tombstones": stats.tombstones, "log_bytes": stats.log_bytes,
+                "in_flight": self.node.tasks().len(), "hints": self.node.hints().counts().pending,
+                "operations": { "ok": counts.ok, "failed": counts.failed, "indeterminate": counts.indeterminate },
+            }),
+            // A client computes the ring from this page.
+            StatusView::Ring => {
+                let shares = primary_shares(topology.ring());
+                let members = record.members.iter().map(|member| {
+                    json!({
+                        "node": &*member.label, "number": member.id.0, "address": address(member.id),
+                        "vnodes": member.vnodes, "share": shares.get(&member.id).copied().unwrap_or_default(),
+                    })
+                });
+                json!({
+                    "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
+                    "members": Json::from_iter(members),
+                })
+            }
+            StatusView::Members => {
+                let member = |MemberView { node, state, phi, incarnation, epoch, .. }| {
+                    json!({
+                        "node": self.name(node), "number": node.0, "address": address(node),
+                        "standing": state.name(), "phi": phi, "incarnation": incarnation, "epoch": epoch.0,
+                        "in_ring": record.members.iter().any(|it| it.id == node), "voter": record.voters.contains(&node),
+                    })
+                };
+                let members = agent.view(self.now().monotonic).into_iter().map(member);
+                json!({ "epoch": record.epoch.0, "members": Json::from_iter(members) })
+            }
+        }
+    }
+
+    /// Returns the cluster as this node sees it. It knows the figures and the views of no other node.
+    pub fn snapshot(&self) -> Recording {
+        let (topology, label) = (self.topology(), |node| self.name(node).into());
+        let view = view_of(&self.node, self.now().monotonic, label);
+        let mut events = vec![RecordedEvent::ring(&topology)];
+        for member in topology.nodes() {
+            let state = match self.state() {
+                own if member.id == self.me() && own != "serving" => own,
+                _ if view.dead.contains(&member.label) => "down",
+                _ if view.suspects.contains(&member.label) => "suspect",
+                _ => "up",
+            };
+            events.push(RecordedEvent::Node { node: member.label, state, faults: Vec::new() });
+        }
+        events
+            .extend([figures_event(&self.node, label), RecordedEvent::Beliefs { nodes: vec![label(self.me())], view }]);
+        Recording::of_state(format!("The cluster as node {} sees it", self.dir.label), events)
+    }
+
+    fn state(&self) -> &'static str {
+        match self.node.replica().store().failure() {
+            Some(StorageError::DiskFull { .. }) => "read-only",
+            Some(_) => "stopped",
+            None if !self.is_member => "joining",
+            None if self.node.replica().is_recovering() => "recovering",
+            None => "serving",
+        }
+    }
+
+    /// Returns the metrics in the text format of Prometheus.
+    pub fn metrics(&self) -> String {
+        let (agent, counts) = (self.node.agent(), &self.operations);
+        let (stats, hints) = (self.node.replica().store().stats(), self.node.hints().counts());
+        let ended = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        let ended = ended.map(|(ending, count)| (format!("{{ending=\"{ending}\"}}"), count));
+        let reads = [("{from=\"cache\"}", stats.hits), ("{from=\"log\"}", stats.misses)];
+        let late = self.node.late_answers();
+        let up = agent.view(self.now().monotonic).iter().filter(|member| member.state <= MemberState::Suspect).count();
+        [
+            family("operations_total", "Operations that this node coordinated, by outcome.", ended),
+            figure("operations_in_flight", "Operations in flight.", self.node.tasks().len() as u64),
+            figure("keys", "Keys with a value in this node's table.", stats.keys),
+            figure("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
+            figure("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
+            family("replica_reads_total", "Values read from this replica, by source.", reads),
+            figure("late_answers_total", "Dropped replies to an earlier process of this node.", late),
+            figure("hints_pending", "Hints waiting for unreachable replicas.", hints.pending),
+            figure("hints_created_total", "Hints created for unreachable replicas.", hints.created),
+            figure("epoch", "The current ring epoch on this node.", self.topology().epoch().0),
+            figure("members_up", "Nodes believed alive, including this one.", up as u64),
+            figure("is_leader", "1 if this node is the leader, else 0.", u64::from(agent.election().is_leader())),
+        ]
+        .concat()
+    }
+}

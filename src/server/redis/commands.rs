@@ -1,0 +1,166 @@
+//! The Redis commands (<https://redis.io/docs/latest/commands/>). One [table](table::COMMANDS) gives each command's arity, key
+//! positions and handler.
+//!
+//! A command on keys does no I/O: it is a function of its arguments and a [`WorkingSet`]. The keys that it reads are known
+//! beforehand, so the engine can fetch them for a whole batch at once.
+//!
+//! # Caveats
+//! - Every command rejects a key that the store does not allow, such as an empty one.
+//! - In a transaction, `CLIENT`, `HELLO` and `INFO` run before the commands on keys, even if `EXEC` is then aborted.
+
+mod connection;
+mod docs;
+mod expiry;
+mod introspection;
+mod scan;
+mod server;
+mod strings;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::iter::StepBy;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+pub use self::strings::DELETE_ALL;
+use super::engine::JobKind;
+use super::event_loop::{RespLoop, ServerInfo};
+use super::keyspace::KeyQuery;
+use super::session::RespSession;
+use super::working_set::WorkingSet;
+use crate::server::redis::resp::Resp;
+use crate::types::{Key, LimitError, database_of, parse_integer};
+
+/// A row of the command table.
+#[derive(Debug)]
+pub struct RedisCommand {
+    /// The name in lower case. A subcommand is written as `client|id`.
+    pub name: &'static str,
+    /// The number of arguments, including the name. `-n` means at least `n`.
+    pub arity: i32,
+    /// The flags that `COMMAND` shows, such as `write` and `fast`.
+    pub flags: &'static [&'static str],
+    pub keys: KeySpec,
+    pub handler: Handler,
+}
+
+/// The index of the first key (0 if there is none), that of the last (from the end if negative), and the step between keys.
+type KeySpec = (usize, i32, usize);
+
+/// The function that implements a command, by the state that it needs.
+#[derive(Clone, Copy, Debug)]
+pub enum Handler {
+    /// Runs in the engine, on the keys that the command names. `reads` tells from the arguments if they must be fetched first.
+    Keys { reads: fn(&[Bytes]) -> bool, writes: bool, run: KeysFn },
+    /// Parses a command that the engine runs on the whole store.
+    Store(fn(&[Bytes]) -> Result<StoreCall, String>),
+    /// Reports on the server.
+    Server(fn(&[Bytes], &ServerInfo) -> Resp),
+    /// Reads or changes the client's session. A transaction queues it, unless it `is_immediate`.
+    Session { is_immediate: bool, run: SessionFn },
+    /// Works on the event loop, for the client in the given slot.
+    Loop(fn(&[Bytes], &mut RespLoop, usize) -> RespResult),
+    /// Makes a job for the engine from the session: `EXEC` and `WATCH`. A transaction does not queue it.
+    Job(fn(&[Bytes], &mut RespSession) -> Result<JobKind, String>),
+}
+
+pub type KeysFn = fn(&[Bytes], &mut WorkingSet) -> RespResult;
+type SessionFn = fn(&[Bytes], &mut RespSession) -> RespResult;
+
+/// A reply, or the text of an error reply, which begins with its code (`ERR ..`).
+pub type RespResult = Result<Resp, String>;
+
+/// A parsed command on the whole store.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StoreCall {
+    /// `DBSIZE`, `KEYS`, `SCAN` or `RANDOMKEY`.
+    Query(KeyQuery),
+    /// `FLUSHALL`.
+    FlushAll,
+    /// `FLUSHDB`.
+    FlushDatabase,
+    /// `KVSIM`, with a line for the prompt.
+    Prompt(Bytes),
+    /// A command with invalid arguments, and its error reply.
+    Invalid(String),
+}
+
+impl RedisCommand {
+    /// Returns the indexes of the keys among `count` arguments.
+    pub fn key_indexes(&self, count: usize) -> StepBy<Range<usize>> {
+        let (first, last, step) = self.keys;
+        let end = if last < 0 { count.saturating_add_signed(last as isize + 1) } else { last as usize + 1 };
+        (first..if first == 0 { 0 } else { end.min(count) }).step_by(step.max(1))
+    }
+
+    /// Returns true if the command may write its keys.
+    pub fn is_write(&self) -> bool {
+        matches!(self.handler, Handler::Keys { writes: true, .. })
+    }
+
+    /// Returns true if the command runs at once even between `MULTI` and `EXEC`.
+    pub fn is_immediate(&self) -> bool {
+        matches!(self.handler, Handler::Job(_) | Handler::Session { is_immediate: true, .. })
+    }
+
+    fn accepts(&self, count: usize) -> bool {
+        let min = self.arity.unsigned_abs() as usize;
+        if self.arity < 0 { count >= min } else { count == min }
+    }
+}
+
+/// Finds the command that `args` begin with, and checks its arity. If a client repeats its `last` command, and that is on keys
+/// (so it has no subcommands), the search is skipped.
+pub fn look_up(args: &[Bytes], last: Option<&'static RedisCommand>) -> Result<&'static RedisCommand, String> {
+    let repeated = last.filter(|last| last.keys != table::NO_KEYS && is(&args[0], last.name));
+    let command = repeated.map_or_else(|| table::resolve(args), Ok)?;
+    if command.accepts(args.len()) { Ok(command) } else { Err(wrong_arity(command.name)) }
+}
+
+fn wrong_arity(command: &str) -> String {
+    format!("ERR wrong number of arguments for '{command}' command")
+}
+
+/// Returns an argument as text for an error message. As in Redis, a zero byte ends it.
+fn shown(arg: &[u8]) -> String {
+    String::from_utf8_lossy(arg.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
+}
+
+/// Returns the name of the command in lower case, for an error message.
+fn command_name(args: &[Bytes]) -> String {
+    shown(&args[0]).to_ascii_lowercase()
+}
+
+/// Parses a key that has its database's prefix already. The lengths in the error leave the prefix out.
+fn parse_key(arg: &[u8]) -> Result<Key, String> {
+    Key::new(arg).map_err(|_| {
+        let (_, name) = database_of(arg);
+        format!("ERR {}", LimitError::Key { len: name.len(), max: Key::MAX_LEN + name.len() - arg.len() })
+    })
+}
+
+fn parse_keys(args: &[Bytes]) -> Result<Vec<Key>, String> {
+    args.iter().map(|arg| parse_key(arg)).collect()
+}
+
+/// Parses a 64-bit integer in canonical form: no plus sign, space or leading zero.
+fn integer(arg: &[u8]) -> Result<i64, &'static str> {
+    parse_integer(arg).ok_or(NO_INTEGER)
+}
+
+/// Compares an argument with a keyword, ignoring case.
+fn is(arg: &[u8], keyword: &str) -> bool {
+    arg.eq_ignore_ascii_case(keyword.as_bytes())
+}
+
+/// Returns a map reply with these names and values.
+fn map(fields: impl IntoIterator<Item = (&'static str, Resp)>) -> Resp {
+    Resp::Map(fields.into_iter().map(|(name, value)| (Resp::bulk(name), value)).collect())
+}
+
+/// The usual reply to a command that succeeded.
+pub const OK: Resp = Resp::Simple("OK");
+const SYNTAX: &str = "ERR syntax error";
+const NO_INTEGER: &str = "ERR value is not an integer or out of range";

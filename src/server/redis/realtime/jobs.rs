@@ -1,0 +1,244 @@
+//! Each kind of job as one async function, from its arrival to its reply.
+//!
+//! A job on keys reads, decides and writes. `KVSIM` runs the statements of a line one after the other, and only its own client
+//! waits for it. A statement locks its keys like a Redis command; between two statements other clients may write them.
+//!
+//! # Caveats
+//! - Commands that move time or need a terminal are rejected with E147.
+//! - In a transaction all clients wait for a line, so it may not start simulated clients.
+
+use std::collections::BTreeMap;
+
+use super::context::{KeyOp, Reactor, TaskContext};
+use super::locks::{LockMode, LockRequest};
+use crate::api::{AdminCommand, Error, OpReport, ReadReport, WriteReport};
+use crate::cluster::Cluster;
+use crate::command::backend::BackendRequest;
+use crate::command::execute::request;
+use crate::command::{Command, CommandError, Execution, ParsedCommand, Response};
+use crate::server::redis::batch::{JobBatch, KEYS_PER_FETCH};
+use crate::server::redis::commands::{OK, StoreCall};
+use crate::server::redis::engine::{self, HttpCall, Job, JobKind, RedisCall, ReplyTo, TxStep};
+use crate::server::redis::resp::Resp;
+use crate::server::redis::{keyspace, prompt};
+use crate::server::service::{FoundValue, QuorumInfo, WriteResult};
+use crate::types::{Entry, Key};
+
+type StatementResult = Result<Response, CommandError>;
+
+/// Runs a client's job.
+pub async fn run(context: &TaskContext, kind: JobKind) -> Resp {
+    let _locked = context.lock(job_locks(&kind)).await;
+    let has_store_call = kind.has_store_call();
+    match kind {
+        JobKind::One(call) => run_call(context, call, false).await,
+        JobKind::Transaction { watched, steps } if has_store_call => {
+            let checked = run_on_keys(context, JobKind::Transaction { watched, steps: Vec::new() }).await;
+            let Resp::Array(mut replies) = checked else { return checked };
+            for step in steps {
+                replies.push(match step {
+                    TxStep::Ready(reply) => reply,
+                    TxStep::Call(call) => run_call(context, call, true).await,
+                });
+            }
+            Resp::Array(replies)
+        }
+        kind => run_on_keys(context, kind).await,
+    }
+}
+
+/// Runs a job on keys as a batch of its own.
+async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
+    let (mut batch, keys) = {
+        let Reactor { cluster, unix, max_value, watched_keys, .. } = &*context.reactor();
+        let mut batch = JobBatch::new(*max_value, watched_keys.clone());
+        let keys = batch.begin(vec![Job { reply_to: ReplyTo::default(), kind }], cluster.now(), *unix);
+        (batch, keys)
+    };
+    let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
+    for keys in keys.chunks(KEYS_PER_FETCH) {
+        for (key, result) in keys.iter().zip(context.perform(keys.iter().cloned().map(KeyOp::Read).collect()).await) {
+            batch.keys.load(key, result.map(read_report).map(entry));
+        }
+    }
+    // A transaction may write a key more than once. Its writes start in order, so the last one wins.
+    let writes = batch.run().iter().map(|write| KeyOp::Write(write.key.clone(), write.value.clone(), write.expires));
+    let (results, mut result) = (context.perform(writes.collect()).await, Resp::Nil);
+    batch.finish(results, &mut |_, reply| result = reply);
+    result
+}
+
+/// Runs one command. A transaction that has a command on the whole store holds the store's lock.
+async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bool) -> Resp {
+    let pager = |from, limit| context.reactor().cluster.keys_from(from, limit);
+    match call.store.take() {
+        None => run_on_keys(context, JobKind::One(call)).await,
+        Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
+        Some(StoreCall::FlushDatabase) if !is_only_database(&context.reactor().cluster, call.database) => {
+            run_on_keys(context, JobKind::One(RedisCall::delete_all(keyspace::all_keys(&pager, call.database)))).await
+        }
+        Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
+            clear(context).await.unwrap_or_else(|error| Resp::Error(error.to_string()))
+        }
+        Some(StoreCall::Prompt(line)) => {
+            let mut output = prompt::LineOutput::default();
+            for statement in prompt::statements(&line) {
+                let Some(result) = run_statement(context, statement, in_transaction).await else { break };
+                output.push(&result);
+            }
+            output.into_reply()
+        }
+        Some(StoreCall::Invalid(error)) => Resp::Error(error),
+    }
+}
+
+async fn clear(context: &TaskContext) -> Result<Resp, Error> {
+    let mut job = context.reactor().cluster.start_admin(AdminCommand::ClearData)?;
+    context.until(|reactor| reactor.cluster.poll_admin(&mut job)).await.map(|_| OK)
+}
+
+/// Locks the keys of a statement, unless its transaction holds the store, and executes it. Returns `None` if the client has
+/// disconnected by then.
+async fn run_statement(
+    context: &TaskContext,
+    statement: Result<ParsedCommand, CommandError>,
+    in_transaction: bool,
+) -> Option<StatementResult> {
+    let locks = statement.as_ref().ok().filter(|_| !in_transaction).map(|parsed| statement_locks(&parsed.command));
+    let _locked = context.lock(locks.unwrap_or_default()).await;
+    if context.is_cancelled() { None } else { Some(async { execute(context, statement?, in_transaction).await }.await) }
+}
+
+async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction: bool) -> StatementResult {
+    let ParsedCommand { spec, command, .. } = statement;
+    let unavailable = |of, instead| Err(CommandError::NotLive { command: spec.name, of, instead });
+    if let Some(instead) = alternative(&command) {
+        return unavailable("a cluster in real time", instead);
+    }
+    if let Command::Clients(options) = command {
+        if in_transaction {
+            let instead = "all other clients would wait for it: run it before MULTI or after EXEC";
+            return unavailable("a transaction", instead);
+        }
+        let report = context.reactor().cluster.start_own_clients(options)?;
+        let report = context.until(|Reactor { cluster, waits, .. }| {
+            let report = report.try_recv().ok();
+            // Once these clients have ended, those that run are another job's.
+            if report.is_none() && waits.cancelled.contains(&context.id) {
+                cluster.stop_clients();
+            }
+            report
+        });
+        return Ok(Response::ClientsEnded(report.await));
+    }
+    for (key, _) in statement_keys(&command).filter(|(_, is_put)| *is_put) {
+        context.reactor().watched_keys.note_writes(&Key::new(key));
+    }
+    let mut execution = Execution::new(command);
+    context.until(|reactor| execution.poll(&mut reactor.cluster)).await
+}
+
+/// Answers an HTTP call.
+pub async fn answer_http(context: &TaskContext, call: HttpCall) {
+    let perform = async |operation| context.perform(vec![operation]).await.remove(0);
+    let quorum =
+        |replicas, acks, needed| QuorumInfo { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) };
+    match call {
+        HttpCall::Read { key, reply } => {
+            let _locked = context.lock(key_locks([(key.clone(), LockMode::Shared)])).await;
+            _ = reply.send(perform(KeyOp::Read(key)).await.map(|report| {
+                let ReadReport { value, version, expires, replicas, acks, needed, .. } = read_report(report);
+                let found = value.zip(version).map(|(value, version)| FoundValue { value, version, expires });
+                (found, quorum(replicas, acks, needed))
+            }));
+        }
+        HttpCall::Write { key, value, ttl, reply } => {
+            let _locked = context.lock(key_locks([(key.clone(), LockMode::Exclusive)])).await;
+            // Deleting a key that is absent is no change. Any other delete changes the version.
+            context.reactor().watched_keys.note_writes(value.as_ref().map(|_| &key));
+            let expires = ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
+            let operation = if value.is_some() { KeyOp::Write(key, value, expires) } else { KeyOp::Delete(key) };
+            _ = reply.send(perform(operation).await.map(|report| {
+                let OpReport::Written(report) = report else { unreachable!("a put is answered by a write report") };
+                let WriteReport { replicas, acks, needed, version, existed, .. } = report;
+                (WriteResult { version, existed }, quorum(replicas, acks, needed))
+            }));
+        }
+        HttpCall::List { after, limit, reply } => {
+            let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
+            _ = reply.send(context.reactor().cluster.list(after.as_ref(), limit));
+        }
+        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.state_events()),
+        HttpCall::Execute { statement, reply } => {
+            if let Some(result) = run_statement(context, Ok(statement), false).await {
+                _ = reply.send(result);
+            }
+        }
+    }
+}
+
+fn read_report(report: OpReport) -> ReadReport {
+    if let OpReport::Read(report) = report { report } else { unreachable!("a get is answered by a read report") }
+}
+
+/// Returns the locks that a job needs. A `KVSIM` line takes them statement by statement instead.
+fn job_locks(kind: &JobKind) -> Vec<LockRequest> {
+    match kind {
+        JobKind::One(RedisCall { store: Some(StoreCall::Query(_)), .. }) => vec![(None, LockMode::Scan)],
+        JobKind::One(RedisCall { store: Some(StoreCall::Prompt(_) | StoreCall::Invalid(_)), .. }) => Vec::new(),
+        _ if kind.has_store_call() => vec![(None, LockMode::Exclusive)],
+        _ => {
+            let used = kind.calls().flat_map(RedisCall::keys).chain(kind.watched_keys());
+            let written = kind.calls().filter(|call| call.command.is_write()).flat_map(RedisCall::keys);
+            key_locks(used.map(|key| (key, LockMode::Shared)).chain(written.map(|key| (key, LockMode::Exclusive))))
+        }
+    }
+}
+
+fn statement_locks(command: &Command) -> Vec<LockRequest> {
+    match command {
+        Command::ClearData { confirmed: true } => vec![(None, LockMode::Exclusive)],
+        _ => key_locks(statement_keys(command).filter_map(|(key, _)| Some((Key::new(key).ok()?, LockMode::Exclusive)))),
+    }
+}
+
+/// Returns the locks on these keys, and the lock on the store that goes with them. If a key is repeated, its last mode counts.
+fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest> {
+    let mut modes = BTreeMap::new();
+    modes.extend(keys);
+    let written = modes.values().filter(|mode| **mode == LockMode::Exclusive).count();
+    let store =
+        (!modes.is_empty()).then_some((None, if written > 1 { LockMode::MultiWrite } else { LockMode::Shared }));
+    store.into_iter().chain(modes.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
+}
+
+/// Returns the keys of a statement, each with true if the statement puts it.
+fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
+    (0..).map_while(|nth| request(command, nth)).filter_map(|request| match request {
+        BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => Some((key, false)),
+        BackendRequest::Put(key, ..) => Some((key, true)),
+        BackendRequest::Admin(_) => None,
+    })
+}
+
+fn is_only_database(cluster: &Cluster, database: u8) -> bool {
+    let stats = cluster.quick_stats();
+    engine::is_only_database(database, &stats.held, cluster.config().copies, stats.nodes - stats.nodes_up)
+}
+
+/// Returns the hint for a command that a cluster in real time does not have.
+fn alternative(command: &Command) -> Option<&'static str> {
+    Some(match command {
+        Command::Advance { .. } | Command::Step { .. } => "these nodes run in real time: just wait",
+        Command::GoTo { .. } | Command::Back { .. } => "use the kvsim prompt to go back in time",
+        Command::Fill { .. } => "use mput, or redis-benchmark -t set -r 1000 for many keys",
+        Command::Benchmark { .. } => "use redis-benchmark for this server, or kvsim benchmark for this machine",
+        Command::Query(_) => crate::command::availability::INSTEAD_OF_QUERY,
+        Command::Demo { .. } => "run kvsim --demo",
+        Command::Lesson { .. } => "run kvsim lesson to list the lessons",
+        Command::History { .. } => "use your client's history",
+        Command::Timing { .. } => "use redis-cli --latency",
+        Command::Exit => "QUIT closes the connection, SIGTERM stops the server",
+        _ => return None,
+    })
+}

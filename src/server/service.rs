@@ -1,0 +1,132 @@
+//! The interface between the HTTP server and what it serves: one node, or a whole cluster in one process.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::Error;
+use crate::api::recording::Recording;
+use crate::remote::Identity;
+pub use crate::storage::store::KeyListing;
+use crate::types::{Key, Level, Time, Value, Version};
+
+/// The requests of clients and operators. A service is cheap to clone, may be called from any task, and answers each call by its
+/// deadline.
+pub trait Service: Clone + Send + Sync + 'static {
+    /// Reads the newest value of `key`.
+    fn get(&self, key: Key, options: CallOptions) -> impl Future<Output = Result<ServiceRead, Error>> + Send;
+
+    /// Stores a value, which expires after `ttl` if that is given. `None` deletes the key, even if it is absent.
+    fn write(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        ttl: Option<Time>,
+        options: CallOptions,
+    ) -> impl Future<Output = Result<ServiceWrite, Error>> + Send;
+
+    /// Returns a view of the node and the cluster.
+    fn view(&self, view: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+
+    /// Returns the present state for the page in the browser.
+    fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
+
+    /// Returns the metrics in the text format of Prometheus.
+    fn metrics(&self) -> impl Future<Output = String> + Send;
+
+    /// Returns the reason why clients cannot be served, if there is one.
+    fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;
+
+    /// Lists at most `limit` keys behind `after`, from this node's own table or from all nodes of a cluster.
+    fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
+
+    /// Has the leader make a change, and returns the report when it is finished.
+    fn change(&self, change: AdminChange) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+}
+
+/// The requests of other nodes, to a node that runs as a process of its own.
+pub trait PeerService: Service {
+    /// Returns the node's identity.
+    fn identity(&self) -> Identity;
+
+    /// Takes frames from another node of the cluster. Returns false if they cannot be decoded.
+    fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
+
+    /// Handles another process's request, such as one to join. Request and response are in the nodes' own encoding.
+    fn admit(&self, joiner: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+}
+
+/// The value of a key, if it has one, and the replicas that answered.
+pub type ServiceRead = (Option<FoundValue>, QuorumInfo);
+/// The result of a write, and the replicas that acknowledged it.
+pub type ServiceWrite = (WriteResult, QuorumInfo);
+/// Keys in (token, key) order, and true if more follow.
+pub type ListedKeys = (Vec<KeyListing>, bool);
+
+/// The options of one operation. Those that are `None` are as the node was started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CallOptions {
+    /// The consistency level.
+    pub level: Option<Level>,
+    /// The time limit.
+    pub timeout: Option<Time>,
+}
+
+/// A value that was read.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FoundValue {
+    /// The value.
+    pub value: Value,
+    /// Its version.
+    pub version: Version,
+    /// The time at which it expires.
+    pub expires: Option<Time>,
+}
+
+/// The result of a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriteResult {
+    /// The version of the value, or of the tombstone.
+    pub version: Version,
+    /// True if a delete found a value.
+    pub existed: bool,
+}
+
+/// The replicas that took part in an operation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct QuorumInfo {
+    /// The replicas of the key, in preference order.
+    pub replicas: Vec<String>,
+    /// The replicas that answered before the client got its response, in order of arrival.
+    pub acks: Vec<String>,
+    /// The number of answers needed.
+    pub needed: u8,
+}
+
+/// A change that an operator asks for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AdminChange {
+    /// Removes nodes from the ring in one change.
+    Remove {
+        /// The name of one node, or of several that are all down.
+        labels: Vec<String>,
+        /// Allows removing nodes that are down. The others copy their data from each other.
+        force: bool,
+    },
+    /// Compares the replicas of every range, and makes them equal.
+    Repair,
+    /// Deletes every key.
+    Clear,
+}
+
+/// A read-only view of a node or a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StatusView {
+    /// The node itself, its leader, its epoch.
+    Status,
+    /// Tokens and owners.
+    Ring,
+    /// The members that the node knows, and their states as it sees them.
+    Members,
+}

@@ -1,0 +1,234 @@
+//! Chapters: scripts of the prompt with a few marked comments, so that `kvsim run` plays them too.
+//!
+//! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
+//! and exercises.
+
+use super::ExerciseGoal;
+use crate::api::recording::QuizQuestion;
+use crate::cluster::ClusterConfig;
+use crate::command::script_header::ScriptHeader;
+use crate::command::{FileAccess, grammar};
+
+/// A chapter of the demo, or a lesson.
+#[derive(Debug, Default)]
+pub struct Chapter {
+    /// The title.
+    pub title: String,
+    header: ScriptHeader,
+    /// True if it goes on with the cluster of the chapter before.
+    pub continues: bool,
+    /// The files that its commands may use.
+    pub access: FileAccess,
+    /// The steps, in order.
+    pub steps: Vec<ChapterStep>,
+}
+
+/// A part of a chapter.
+#[derive(Clone, Debug)]
+pub enum ChapterStep {
+    /// A paragraph.
+    Say(String),
+    /// A conclusion.
+    Conclude(String),
+    /// A line to type at the prompt, and true if its answers are hidden.
+    Type(String, bool),
+    /// A multiple-choice question.
+    Question(QuizQuestion),
+    /// An exercise.
+    Exercise(Exercise),
+}
+
+/// A task that is solved when the cluster reaches all goals at once.
+#[derive(Clone, Debug, Default)]
+pub struct Exercise {
+    /// The task.
+    pub text: String,
+    /// The commands that may change the cluster; all if this is empty.
+    pub allowed: Vec<&'static str>,
+    /// The goals, at least one.
+    pub goals: Vec<ExerciseGoal>,
+    /// A hint; may be empty.
+    pub hint: String,
+    /// The lines of a solution; may be empty.
+    pub solution: Vec<String>,
+}
+
+impl Exercise {
+    /// Returns the task with the commands that it allows.
+    pub fn task(&self) -> String {
+        let limit = format!(" (Commands: {}. Also show, ring, where, advance, back.)", self.allowed.join(", "));
+        format!("{}{}", self.text, if self.allowed.is_empty() { "" } else { &limit })
+    }
+}
+
+impl ChapterStep {
+    /// Returns the lines that bring the cluster past the step.
+    pub fn commands(&self) -> &[String] {
+        match self {
+            ChapterStep::Type(line, _) => std::slice::from_ref(line),
+            ChapterStep::Exercise(exercise) => &exercise.solution,
+            _ => &[],
+        }
+    }
+
+    /// Returns the text that a terminal shows for the step.
+    pub fn paragraphs(&self) -> Vec<String> {
+        match self {
+            ChapterStep::Say(text) => vec![text.clone()],
+            ChapterStep::Conclude(text) => vec![format!("=> {text}")],
+            ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
+            ChapterStep::Question(question) => {
+                let choices = ('a'..).zip(&question.choices).map(|(letter, choice)| format!("  {letter}) {choice}"));
+                [String::new(), format!("Question: {}", question.text)].into_iter().chain(choices).collect()
+            }
+            ChapterStep::Exercise(exercise) => vec![String::new(), format!("Exercise: {}", exercise.task())],
+        }
+    }
+}
+
+/// Returns the reply to a choice; without a choice, the right answer.
+pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
+    let letter = ('a'..).nth(question.correct).unwrap_or_default();
+    let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
+    match choice {
+        Some(choice) if choice == question.correct => ChapterStep::Conclude(with_why("Right.")),
+        Some(_) => ChapterStep::Say(with_why(&format!("No, the answer is {letter}."))),
+        None => ChapterStep::Say(with_why(&format!("The answer is {letter}."))),
+    }
+}
+
+impl Chapter {
+    /// Returns the configuration of its cluster. `seed` applies unless the chapter names one.
+    pub fn config(&self, seed: u64) -> ClusterConfig {
+        self.header.clone().into_config(seed)
+    }
+
+    /// Adds a marked comment. If the line before `has_same_mark`, the text continues that line.
+    fn add(&mut self, mark: &str, text: &str, has_same_mark: bool) -> Result<(), String> {
+        use ChapterStep as Step;
+        let append = |to: &mut String| *to = format!("{to} {text}").trim().to_owned();
+        let text = text.to_owned();
+        match (mark, self.steps.last_mut()) {
+            ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
+            ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
+            ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
+            ("# with:", _) if self.continues => {
+                return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
+            }
+            ("# with:", _) => self.header = ScriptHeader::read(&text, &self.access)?,
+            ("#:", _) => self.steps.push(Step::Say(text)),
+            ("#=", _) => self.steps.push(Step::Conclude(text)),
+            ("# question:", _) => {
+                self.steps.push(Step::Question(QuizQuestion { text, correct: NOT_GIVEN, ..QuizQuestion::default() }));
+            }
+            ("# exercise:", _) => self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() })),
+            ("# wrong:", Some(Step::Question(question))) => question.choices.push(text),
+            ("# right:", Some(Step::Question(question))) if question.correct == NOT_GIVEN => {
+                question.correct = question.choices.len();
+                question.choices.push(text);
+            }
+            ("# right:", Some(Step::Question(_))) => return Err("a question has only one right answer".to_owned()),
+            ("# why:", Some(Step::Question(question))) => append(&mut question.why),
+            ("# goal:", Some(Step::Exercise(exercise))) => exercise.goals.push(ExerciseGoal::parse(&text)?),
+            ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
+            ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text),
+            ("# allowed:", Some(Step::Exercise(exercise))) => {
+                for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
+                    exercise.allowed.push(grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name);
+                }
+            }
+            ("# wrong:" | "# right:" | "# why:", _) => return Err(format!("`{mark}` has to follow `# question:`")),
+            _ => return Err(format!("`{mark}` has to follow `# exercise:`")),
+        }
+        Ok(())
+    }
+}
+
+/// Returns the chapters of `kvsim demo`.
+pub fn tour() -> Vec<Chapter> {
+    // Tests check that this file and that of the lessons have no error.
+    read(include_str!("tour.kvsim"), "", &FileAccess::Any).unwrap_or_default()
+}
+
+/// Returns the lessons of `kvsim lesson`.
+pub fn lessons() -> Vec<Chapter> {
+    read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default()
+}
+
+/// Returns the index of the chapter that opens the cluster of the chapter at `index`.
+pub fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
+    chapters[..=index].iter().rposition(|chapter| !chapter.continues).unwrap_or(0)
+}
+
+/// Returns true if a script has a question, an exercise or several chapters.
+pub fn is_lesson(script: &str) -> bool {
+    let count =
+        |mark| script.lines().filter(|line| line.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with(mark)).count();
+    count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
+}
+
+/// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let wrong solutions pass.
+fn misspelt_mark(comment: &str) -> Option<&'static str> {
+    let word = comment.strip_prefix('#')?.split_once(':')?.0.trim().to_lowercase();
+    let is_near = |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
+    MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
+}
+
+/// Reads the chapters of a script. A chapter without a title gets `name`.
+///
+/// # Errors
+/// A description of the first mistake, with its line.
+pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
+    let new = |title: &str| Chapter { title: title.to_owned(), access: access.clone(), ..Chapter::default() };
+    let (mut chapters, mut chapter, mut last_mark) = (Vec::new(), new(name), None);
+    let is_lesson = is_lesson(script);
+    for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {
+        let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
+        let located = |problem| format!("line {number}: {problem}");
+        match marked {
+            Some(("# chapter:", title)) if chapter.steps.is_empty() => {
+                (chapter.title, chapter.continues) = (title.to_owned(), false);
+            }
+            Some(("# chapter:", title)) => chapters.push(std::mem::replace(&mut chapter, new(title))),
+            Some(("# continue:", _)) if chapter.steps.is_empty() => {
+                return Err(located("`# continue:` has to follow a chapter".to_owned()));
+            }
+            Some(("# continue:", title)) => {
+                chapters.push(std::mem::replace(&mut chapter, Chapter { continues: true, ..new(title) }));
+            }
+            Some((mark, text)) => chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?,
+            None if is_lesson && let Some(mark) = misspelt_mark(line) => {
+                return Err(located(format!("this comment looks like `{mark}`, which has to be written exactly so")));
+            }
+            None if line.is_empty() || line.starts_with('#') => {}
+            None => chapter.steps.push(ChapterStep::Type(line.to_owned(), line.ends_with("# answers not shown"))),
+        }
+        last_mark = marked.map(|(mark, _)| mark);
+    }
+    if chapters.is_empty() && chapter.steps.is_empty() && chapter.title == name {
+        return Err("there is no command in it".to_owned());
+    }
+    chapters.push(chapter);
+    for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
+        match step {
+            ChapterStep::Question(QuizQuestion { text, choices, correct, .. })
+                if *correct == NOT_GIVEN || !(2..=26).contains(&choices.len()) =>
+            {
+                return Err(format!("the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"));
+            }
+            ChapterStep::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
+                return Err(format!("the exercise '{text}' needs a `# goal:`"));
+            }
+            _ => {}
+        }
+    }
+    Ok(chapters)
+}
+
+#[rustfmt::skip]
+const MARKS: [&str; 14] = [
+    "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:", "# why:",
+    "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
+];
+/// The right answer of a question that has none yet.
+const NOT_GIVEN: usize = usize::MAX;

@@ -1,0 +1,5 @@
+//! Commands that start clusters or models of their own: `kvsim benchmark`, `kvsim simulate` and the calculators.
+
+pub mod benchmark;
+pub mod calculators;
+pub mod campaign;

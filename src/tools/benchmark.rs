@@ -1,0 +1,240 @@
+//! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
+//!
+//! Each [`Workload`] gives one row of the table. Most run real threads on a new [`KeyValueStore`](crate::KeyValueStore)
+//! with real log files in a scratch directory. `simulated` runs the prompt's [`Cluster`](crate::cluster::Cluster), in
+//! memory. A workload first writes the keys, and then warms up caches and allocators. Neither is measured.
+//!
+//! Without `--ops`, each workload gets a fixed time that includes this setup. So a benchmark takes about as long on a
+//! slow machine as on a fast one. A machine that cannot load all keys in time uses fewer, and the row says so.
+//!
+//! The figures:
+//! - `ops` counts successful operations on one key. A batch of 64 counts as 64.
+//! - A latency is the time from one answer to the next, so it includes making the request and checking the answer. The
+//!   loop is closed: a thread sends its next request when it has its answer.
+//! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
+//! - Interval syncs run beside the measured work. The last sync, when the store is closed, is not measured.
+//!
+//! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
+//! system's. A killed process leaves its scratch directory behind; the name has the number of the process.
+//!
+//! Tests: `tools/benchmark/tests.rs`; `tests/bench_output.rs` checks the formats, `tests/bench_acknowledged.rs` that counted writes
+//! reach the files.
+
+mod dataset;
+mod embedded;
+mod flags;
+mod report;
+mod simulated;
+mod workers;
+
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+pub use flags::{Flags, Format, Settings, Workload};
+use indicatif::{ProgressBar, ProgressStyle};
+use tempfile::TempDir;
+
+use crate::api::Error;
+use crate::command::escape;
+use crate::command::render::{TextStyle, counted, json};
+use dataset::Dataset;
+use report::Row;
+use workers::{Failures, Measurement, RunLength};
+
+/// An error that ends a benchmark early. The scratch directory is still removed.
+#[derive(Debug, thiserror::Error)]
+pub enum BenchError {
+    /// The scratch directory could not be created.
+    #[error("cannot create a temporary directory in {directory}: {source}; set TMPDIR to another directory")]
+    Scratch {
+        /// The directory, escaped.
+        directory: String,
+        /// The error of the operating system.
+        source: io::Error,
+    },
+    /// A store could not be opened or filled.
+    #[error(transparent)]
+    Store(#[from] Error),
+    /// Results cannot be written.
+    #[error("cannot write to standard output: {0}")]
+    Output(#[from] io::Error),
+}
+
+impl BenchError {
+    /// Returns the error as a line of JSON.
+    pub fn json(&self) -> Vec<u8> {
+        let code = if let BenchError::Store(error) = self { Some(error.code()) } else { None };
+        json::failure(Some("benchmark"), code, &self.to_string(), None)
+    }
+}
+
+/// Runs the workloads of `settings`. Writes the results to `results`, as text in `style`, and all other lines to `notes`.
+///
+/// Returns true if every operation succeeded. Setting `stop` ends the run within milliseconds; then unfinished workloads are
+/// left out, and the result is false.
+pub fn run(
+    settings: &Settings,
+    style: TextStyle,
+    stop: &AtomicBool,
+    results: &mut dyn Write,
+    notes: &mut dyn Write,
+) -> Result<bool, BenchError> {
+    let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
+    let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
+    if settings.format == Format::Text {
+        print(results, &report::opening(settings, style))?;
+    } else {
+        print(notes, &report::opening(settings, TextStyle::default()))?;
+    }
+    let rows = measure_all(settings, stop, scratch.as_ref().map_or(Path::new(""), TempDir::path))?;
+    let mut problems: Vec<String> = rows.iter().filter_map(failure).collect();
+    if rows.len() < settings.workloads.len() {
+        problems.push(format!(
+            "stopped after {} of {}",
+            rows.len(),
+            counted(settings.workloads.len() as u64, "workload")
+        ));
+    }
+    let ok = problems.is_empty();
+    if let Some(Err(error)) = scratch.map(TempDir::close) {
+        problems.push(format!("note: cannot remove the temporary directory: {error}"));
+    }
+    let report = match settings.format {
+        Format::Text => report::text(settings, &rows, style),
+        Format::Json => report::json(&rows, ok),
+        Format::Csv => report::csv(settings, &rows),
+    };
+    print(results, &report)?;
+    for problem in problems {
+        let _ = writeln!(notes, "{}", escape::escaped(problem.as_bytes()));
+    }
+    Ok(ok)
+}
+
+/// Runs the workloads in turn, each in its own directory under `scratch`. Returns the rows of those that finished.
+fn measure_all<'a>(settings: &'a Settings, stop: &AtomicBool, scratch: &Path) -> Result<Vec<Row<'a>>, Error> {
+    let mut rows = Vec::new();
+    for &workload in &settings.workloads {
+        let mut run = WorkloadRun::new(workload, settings, stop, scratch.join(workload.name()));
+        run.progress.set_prefix(format!("{}/{}", rows.len() + 1, settings.workloads.len()));
+        let measured = run.measure();
+        // This comes before any error: a stop can leave a cluster with too few nodes.
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
+        rows.push(Row { settings, workload, keys: run.data.len(), measured: measured? });
+    }
+    Ok(rows)
+}
+
+/// Describes the failed operations of a row, if it has any.
+fn failure(row: &Row<'_>) -> Option<String> {
+    let Failures { count, first } = &row.measured.failures;
+    Some(format!("{}: {} failed; first error: {}", row.workload.name(), counted(*count, "operation"), first.as_ref()?))
+}
+
+/// Writes and flushes `text`. A reader that has left, such as `head`, is not an error.
+fn print(out: &mut dyn Write, text: &[u8]) -> io::Result<()> {
+    match out.write_all(text).and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
+}
+
+/// The run of one workload.
+struct WorkloadRun<'a> {
+    workload: Workload,
+    settings: &'a Settings,
+    stop: &'a AtomicBool,
+    data: Dataset,
+    /// Shown on a terminal only, and cleared when it is dropped.
+    progress: ProgressBar,
+    /// A directory for this workload alone. It does not exist yet.
+    directory: PathBuf,
+    started: Instant,
+}
+
+impl<'a> WorkloadRun<'a> {
+    fn new(workload: Workload, settings: &'a Settings, stop: &'a AtomicBool, directory: PathBuf) -> Self {
+        let style = ProgressStyle::with_template("{prefix} {msg:27} {wide_bar}");
+        let progress = ProgressBar::new(BAR_STEPS).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+        WorkloadRun {
+            workload,
+            settings,
+            stop,
+            data: Dataset::new(settings),
+            progress,
+            directory,
+            started: workers::now(),
+        }
+    }
+
+    fn measure(&mut self) -> Result<Measurement, Error> {
+        let measured = match self.workload {
+            Workload::Simulated => return simulated::measure(self),
+            Workload::Recovery => embedded::measure_recovery(self),
+            _ => embedded::measure(self),
+        };
+        // The next workload needs the space. If this fails, the files go with the scratch directory.
+        let _ = std::fs::remove_dir_all(&self.directory);
+        measured
+    }
+
+    /// Calls `write` for each `batch` of keys. Stops when a third of the workload's time is used, and drops the keys that
+    /// are not loaded by then.
+    fn load(
+        &mut self,
+        batch: u64,
+        mut write: impl FnMut(&Dataset, Range<u64>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let keys = u64::from(self.data.len());
+        for first in (0..keys).step_by(batch as usize) {
+            let end = keys.min(first + batch);
+            write(&self.data, first..end)?;
+            self.show(end as f64 / keys as f64);
+            let is_late = self.settings.ops.is_none() && workers::now() - self.started >= self.settings.duration / 3;
+            if is_late || self.is_stopped() {
+                self.data.truncate(end);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the operations to measure, or the time that is left for them.
+    fn remaining(&self) -> RunLength {
+        let length = self.settings.ops.map_or(RunLength::Time(self.settings.duration), RunLength::Ops);
+        length.after(workers::now() - self.started)
+    }
+
+    /// Shows that a phase begins.
+    fn begin(&self, phase: &str) {
+        self.progress.set_message(format!("{}: {phase}", self.workload.name()));
+        self.show(0.0);
+    }
+
+    /// Shows the share of the phase that is complete.
+    fn show(&self, share: f64) {
+        self.progress.set_position((share * BAR_STEPS as f64) as u64);
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+}
+
+/// Creates `kvsim-benchmark-<process>-..` in `temporary`. It is removed when it is dropped, on a panic too.
+fn scratch_directory(temporary: &Path) -> Result<TempDir, BenchError> {
+    let name = format!("kvsim-benchmark-{}-", std::process::id());
+    let created = tempfile::Builder::new().prefix(&name).tempdir_in(temporary);
+    created.map_err(|source| BenchError::Scratch { directory: escape::path(temporary), source })
+}
+
+/// The resolution of the progress bar.
+const BAR_STEPS: u64 = 1_000;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! The workloads of the embedded store: reads, writes and recovery, with real threads and real files.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::WorkloadRun;
+use super::dataset::Dataset;
+use super::flags::Workload;
+use super::workers::{self, Failures, Measurement, RunLength, Worker};
+use crate::api::Error;
+use crate::embedded::KeyValueStore;
+use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
+use crate::storage::log::{Log, LogIdentity, LogOptions};
+use crate::types::NodeId;
+use crate::types::rng::Rng;
+
+/// Measures reads or writes.
+pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+    let WorkloadRun { workload, settings, .. } = *run;
+    let cache_entries = match workload {
+        // Every node has room for every key, however the ring shares them out.
+        Workload::Read => Some(settings.keys as usize),
+        Workload::ReadCold => Some(0),
+        _ => None,
+    };
+    run.begin("loading");
+    let store = open(run, cache_entries)?;
+    store.skip_final_sync();
+    run.load(LOADED_AT_ONCE, |data, puts| write_batch(&store, data, puts))?;
+    // Otherwise the measured work would pay for this sync.
+    store.sync()?;
+    if workload == Workload::Read {
+        // A write may not leave its value in the caches that reads use.
+        read_all(&store, run, |_, _| true)?;
+    }
+    let data = &run.data;
+    let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
+    let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
+    let mut measured = workers::measure(&mut workers, run);
+    if !matches!(workload, Workload::Read | Workload::ReadCold) {
+        measured.failures.merge(read_all(&store, run, |_, _| true)?);
+    }
+    Ok(measured)
+}
+
+/// Writes logs, closes the store, and measures how long it takes to open. Then every key must have its last value.
+pub fn measure_recovery(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+    run.begin("writing logs");
+    let store = open(run, None)?;
+    let length = match run.remaining() {
+        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.copies_held() as u64)),
+        // The other half is for syncing the logs and reading them.
+        time @ RunLength::Time(_) => time.divided(2),
+    };
+    let (begin, mut puts, mut elapsed) = (workers::now(), 0, Duration::ZERO);
+    while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed) {
+        if run.is_stopped() {
+            store.skip_final_sync();
+            return Ok(Measurement::default());
+        }
+        write_batch(&store, &run.data, puts..puts + batch)?;
+        (puts, elapsed) = (puts + batch, workers::now() - begin);
+        run.show(length.progress(puts, elapsed));
+    }
+    run.data.truncate(puts);
+    drop(store);
+    let records = count_records(run)?;
+    run.begin("measuring");
+    let (mut measured, begin) = (Measurement::default(), workers::now());
+    let store = open(run, None)?;
+    measured.record(records, workers::now() - begin);
+    store.skip_final_sync();
+    let keys = u64::from(run.data.len());
+    let last = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
+    measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last(key)))?;
+    Ok(measured)
+}
+
+/// Counts the records of all logs. Merges have dropped some of the written ones.
+fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
+    // This manifest would count only for a new directory.
+    let copies = run.settings.copies;
+    let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes: run.settings.vnodes, cluster_uid: 0 };
+    let (directory, labels) = Directory::open(&run.directory, &fresh)?;
+    let mut records = 0;
+    for label in labels {
+        let uid = node_uid(directory.format.cluster_uid, &label, NodeId(0));
+        let identity = LogIdentity { directory: label, uid };
+        let (_, recovered) =
+            Log::open(Arc::clone(&directory.disk) as _, identity, LogOptions::default(), &mut |_, _| {})?;
+        records += recovered.records;
+    }
+    Ok(records)
+}
+
+/// Opens the store of a run. A new store gets its nodes.
+fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
+    let settings = run.settings;
+    let builder = KeyValueStore::builder()
+        .directory(&run.directory)
+        .copies(settings.copies)
+        .tokens(settings.vnodes)
+        .sync(settings.sync)
+        .read_level(settings.level)
+        .write_level(settings.level);
+    let builder = cache_entries.into_iter().fold(builder, |builder, entries| builder.cache_entries(entries));
+    let store = builder.build()?;
+    if store.server_count() == 0 {
+        for number in (1..=settings.nodes).take_while(|_| !run.is_stopped()) {
+            store.add_server(&format!("node{number}"))?;
+        }
+    }
+    Ok(store)
+}
+
+/// Makes the puts with these numbers. The puts go through the keys in turn, round after round.
+fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
+    let keys = u64::from(data.len());
+    let pairs = puts.map(|put| {
+        let (key, mut value) = ((put % keys) as u32, Vec::new());
+        data.fill(key, (put / keys) as u32, &mut value);
+        (data.key(key), value)
+    });
+    Ok(store.set_many(pairs)?)
+}
+
+/// Reads every key and counts those whose value was never written, or whose round is not `right`.
+fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -> bool) -> Result<Failures, Error> {
+    let mut failures = Failures::default();
+    run.begin("reading back");
+    for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
+        let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
+        let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
+        for (key, value) in keys.zip(values) {
+            match run.data.round(key, value.as_deref()) {
+                Ok(round) if right(key, round) => {}
+                Ok(_) => failures.add(1, || format!("key {key} has an outdated value")),
+                Err(problem) => failures.add(1, || problem),
+            }
+        }
+        run.show(f64::from(first) / f64::from(run.data.len()));
+    }
+    Ok(failures)
+}
+
+/// Makes the calls of one thread.
+struct StoreWorker<'a> {
+    workload: Workload,
+    store: &'a KeyValueStore,
+    data: &'a Dataset,
+    rng: Rng,
+    /// The keys and values of the last write, kept for their memory.
+    batch: Vec<(u32, Vec<u8>)>,
+    round: u32,
+}
+
+impl StoreWorker<'_> {
+    /// Reads a random key, and returns the round of its value.
+    fn read(&mut self) -> Result<u32, String> {
+        let key = self.data.choose(&mut self.rng);
+        let value = self.store.get_shared(self.data.key(key)).map_err(|error| error.to_string())?;
+        self.data.round(key, value.as_deref())
+    }
+
+    fn write(&mut self, ops: u64) -> Result<(), String> {
+        self.batch.resize_with(ops as usize, Default::default);
+        for (key, value) in &mut self.batch {
+            *key = self.data.choose(&mut self.rng);
+            self.round = self.round.wrapping_add(1);
+            self.data.fill(*key, self.round, value);
+        }
+        let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
+        let written = match &self.batch[..] {
+            [(key, value)] if self.workload != Workload::WriteBatched => self.store.set(self.data.key(*key), value),
+            _ => self.store.set_many(pairs),
+        };
+        written.map_err(|error| error.to_string())
+    }
+}
+
+impl Worker for StoreWorker<'_> {
+    fn call(&mut self, ops: u64) -> Result<(), String> {
+        match self.workload {
+            Workload::Read | Workload::ReadCold => match self.read()? {
+                0 => Ok(()),
+                round => Err(format!("read a value of round {round}, which was never written")),
+            },
+            // Other threads write too, so any round will do.
+            Workload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
+            _ => self.write(ops),
+        }
+    }
+}
+
+/// Keys written or read in one call where nothing is measured.
+const LOADED_AT_ONCE: u64 = 256;

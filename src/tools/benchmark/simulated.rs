@@ -1,0 +1,61 @@
+//! The workload of the simulated cluster. Like the prompt, it runs one cluster on one thread.
+
+use super::dataset::Dataset;
+use super::workers::{self, Measurement, Worker};
+use super::{Settings, WorkloadRun};
+use crate::api::{Error, RequestOptions};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::types::Levels;
+use crate::types::rng::Rng;
+
+/// Measures half puts and half gets, which one client sends one at a time.
+pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+    run.begin("loading");
+    let Settings { nodes, copies, vnodes, sync, level, seed, .. } = *run.settings;
+    let config =
+        ClusterConfig { nodes, copies, vnodes, sync, levels: Levels::both(level), seed, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
+    let (mut value, options) = (Vec::new(), RequestOptions::default());
+    run.load(1, |data, mut keys| {
+        keys.try_for_each(|key| {
+            data.fill(key as u32, 0, &mut value);
+            cluster.put(data.key(key as u32), &value, &options).map(drop)
+        })
+    })?;
+    let (data, rounds) = (&run.data, vec![0; run.data.len() as usize]);
+    Ok(workers::measure(&mut [Client { cluster, data, order: data.order(0), value, rounds, options }], run))
+}
+
+/// The only client of its cluster, so it knows the value of each key.
+struct Client<'a> {
+    cluster: Cluster,
+    data: &'a Dataset,
+    order: Rng,
+    value: Vec<u8>,
+    /// The round of each key's last write.
+    rounds: Vec<u32>,
+    options: RequestOptions,
+}
+
+impl Client<'_> {
+    fn put(&mut self, key: u32) -> Result<(), Error> {
+        let round = &mut self.rounds[key as usize];
+        *round = round.wrapping_add(1);
+        self.data.fill(key, *round, &mut self.value);
+        self.cluster.put(self.data.key(key), &self.value, &self.options).map(|_| ())
+    }
+
+    fn get(&mut self, key: u32) -> Result<(), String> {
+        let report = self.cluster.get(self.data.key(key), &self.options).map_err(|error| error.to_string())?;
+        let round = self.data.round(key, report.value.as_deref())?;
+        let written = self.data.shown(self.rounds[key as usize]);
+        if round == written { Ok(()) } else { Err(format!("key {key}: read round {round}, expected {written}")) }
+    }
+}
+
+impl Worker for Client<'_> {
+    fn call(&mut self, _: u64) -> Result<(), String> {
+        let key = self.data.choose(&mut self.order);
+        if self.order.next_u64() >> 63 == 0 { self.put(key).map_err(|error| error.to_string()) } else { self.get(key) }
+    }
+}

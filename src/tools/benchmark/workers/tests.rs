@@ -1,0 +1,79 @@
+use std::sync::atomic::AtomicBool;
+
+use super::*;
+use crate::tools::benchmark::tests::settings;
+use crate::tools::benchmark::{Settings, Workload};
+
+/// Counts, and fails every `nth` call.
+struct Counter {
+    calls: u64,
+    ops: u64,
+    fails_every: u64,
+}
+
+impl Worker for Counter {
+    fn call(&mut self, ops: u64) -> Result<(), String> {
+        self.calls += 1;
+        self.ops += ops;
+        if self.calls.is_multiple_of(self.fails_every) { Err(format!("call {}", self.calls)) } else { Ok(()) }
+    }
+}
+
+fn counters(fails_every: u64) -> Vec<Counter> {
+    (0..3).map(|_| Counter { calls: 0, ops: 0, fails_every }).collect()
+}
+
+fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
+    let settings = Settings { ops: Some(ops), in_flight, ..settings() };
+    let stop = AtomicBool::new(stop);
+    measure(counters, &WorkloadRun::new(Workload::WriteBatched, &settings, &stop, Default::default()))
+}
+
+#[test]
+fn the_operations_are_shared_out_and_each_call_is_measured() {
+    let mut counters = counters(u64::MAX);
+    let measured = measured(&mut counters, 1_000, 64, false);
+    assert_eq!((measured.ops, measured.failures.count), (1_000, 0));
+    // 334, 333 and 333 operations in six calls each; before that a twentieth.
+    assert_eq!(measured.calls.len(), 18);
+    assert_eq!(counters.iter().map(|counter| counter.ops).collect::<Vec<_>>(), [334 + 17, 333 + 17, 333 + 16]);
+    assert!(measured.elapsed > Duration::ZERO);
+}
+
+#[test]
+fn what_fails_is_counted_and_is_no_operation() {
+    let measured = measured(&mut counters(10), 300, 1, false);
+    assert_eq!((measured.ops, measured.calls.len()), (270, 270));
+    assert_eq!((measured.failures.count, measured.failures.first), (30, Some("call 10".to_owned())));
+}
+
+#[test]
+fn a_thread_gives_up_when_everything_fails() {
+    let mut counters = counters(1);
+    let measured = measured(&mut counters, 1_000_000, 1, false);
+    assert_eq!((measured.ops, measured.failures.count), (0, 6 * MAX_FAILURES));
+    assert!(counters.iter().all(|counter| counter.calls == 2 * MAX_FAILURES));
+}
+
+#[test]
+fn setup_counts_against_the_duration() {
+    let seconds = |seconds| RunLength::Time(Duration::from_secs(seconds));
+    assert_eq!(seconds(8).after(Duration::from_secs(3)), seconds(5));
+    assert_eq!(seconds(8).after(Duration::from_secs(30)), seconds(2), "a quarter is always measured");
+    assert_eq!(RunLength::Ops(8).after(Duration::from_secs(30)), RunLength::Ops(8));
+}
+
+#[test]
+fn a_duration_ends_by_the_clock() {
+    let length = RunLength::Time(Duration::from_secs(2)).share(1, 3);
+    assert_eq!(length.next_batch(64, u64::MAX, Duration::from_secs(1)), Some(64));
+    assert_eq!(length.next_batch(64, 0, Duration::from_secs(2)), None);
+    assert_eq!(length.progress(0, Duration::from_secs(1)), 0.5);
+}
+
+#[test]
+fn nothing_is_asked_once_it_is_stopped() {
+    let mut counters = counters(1);
+    assert_eq!(measured(&mut counters, 1_000, 1, true).ops, 0);
+    assert!(counters.iter().all(|counter| counter.calls == 0));
+}

@@ -1,0 +1,196 @@
+//! Four ways to find a key's node. Only the ring also places further copies.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::hint::black_box;
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use crate::ring::Ring;
+use crate::tools::calculators::layout::{NodeLayout, normalized, width};
+use crate::types::clock::time::MonotonicClock;
+use crate::types::rng::Rng;
+use crate::types::{Time, Token};
+
+/// A kind of consistent hashing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HashScheme {
+    /// kvsim's ring.
+    Ring { vnodes: u64, copies: u8 },
+    /// Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", 2014. It has no weights.
+    Jump,
+    /// Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates", 1998.
+    Rendezvous,
+    /// Eisenbud et al., "Maglev", 2016, with a table of this prime size.
+    Maglev(u64),
+}
+
+/// The data that a scheme needs for a lookup.
+pub enum KeyLocator {
+    Ring(Ring),
+    /// The number of nodes.
+    Jump(usize),
+    /// For each weight its nodes: the hash of the label, and the number.
+    Rendezvous(Vec<(f64, Vec<(u64, usize)>)>),
+    /// The node of each slot.
+    Maglev(Vec<u16>),
+}
+
+impl HashScheme {
+    /// Returns Maglev with the paper's 65,537 slots, or more so that a node has at least 100.
+    pub fn maglev(nodes: usize) -> HashScheme {
+        let mut slots = (100 * nodes as u64).max(65_537);
+        while (2..=slots.isqrt()).any(|divisor| slots.is_multiple_of(divisor)) {
+            slots += 1;
+        }
+        HashScheme::Maglev(slots)
+    }
+
+    /// Returns the copies of a key.
+    pub fn copies(self) -> u8 {
+        if let HashScheme::Ring { copies, .. } = self { copies } else { 1 }
+    }
+
+    pub fn build(self, layout: &NodeLayout) -> KeyLocator {
+        let labels = layout.labels.iter().map(|label| label.as_bytes());
+        match self {
+            HashScheme::Ring { vnodes, copies } => KeyLocator::Ring(Ring::new(&layout.members(vnodes), copies)),
+            HashScheme::Jump => KeyLocator::Jump(layout.len()),
+            HashScheme::Rendezvous => {
+                let mut groups = BTreeMap::<_, Vec<_>>::new();
+                for (node, label) in labels.enumerate() {
+                    groups.entry(layout.weights[node].to_bits()).or_default().push((xxh3_64(label), node));
+                }
+                KeyLocator::Rendezvous(groups.into_iter().map(|(bits, nodes)| (f64::from_bits(bits), nodes)).collect())
+            }
+            HashScheme::Maglev(slots) => {
+                let walk = |label| (xxh3_64(label) % slots, xxh3_64_with_seed(label, 1) % (slots - 1) + 1);
+                KeyLocator::Maglev(maglev_table(slots, labels.map(walk).collect(), &layout.weights))
+            }
+        }
+    }
+}
+
+impl KeyLocator {
+    /// Returns the number of the node that has the first copy of a key with this hash.
+    #[inline]
+    pub fn node(&self, hash: u64) -> usize {
+        match self {
+            KeyLocator::Ring(ring) => ring.owners(Token(hash)).as_slice()[0].0 as usize,
+            KeyLocator::Jump(nodes) => jump(hash, *nodes),
+            KeyLocator::Rendezvous(groups) => rendezvous(hash, groups),
+            KeyLocator::Maglev(table) => table[(hash % table.len() as u64) as usize].into(),
+        }
+    }
+
+    /// Adds `weight` to the sum of each node that has a copy of a key with this hash.
+    #[inline]
+    pub fn count(&self, hash: u64, weight: u64, sums: &mut [u64]) {
+        match self {
+            KeyLocator::Ring(ring) => {
+                ring.owners(Token(hash)).as_slice().iter().for_each(|node| sums[node.0 as usize] += weight)
+            }
+            _ => sums[self.node(hash)] += weight,
+        }
+    }
+
+    /// Returns each node's share of the copies of all hashes. Jump hash and rendezvous give the fair share by construction.
+    pub fn shares(&self, layout: &NodeLayout) -> Vec<f64> {
+        let mut amounts = vec![0.0; layout.len()];
+        match self {
+            KeyLocator::Ring(ring) => {
+                for (range, owners) in ring.ranges() {
+                    owners.as_slice().iter().for_each(|node| amounts[node.0 as usize] += width(range));
+                }
+            }
+            KeyLocator::Maglev(table) => table.iter().for_each(|node| amounts[usize::from(*node)] += 1.0),
+            KeyLocator::Jump(_) | KeyLocator::Rendezvous(_) => return layout.fair_shares(),
+        }
+        normalized(&amounts)
+    }
+
+    /// Returns the share of all copies that the last node's join or leave moves, and the minimum: that node's share.
+    pub fn moved(&self, layout: &NodeLayout, without_last: &KeyLocator) -> (f64, f64) {
+        let minimum = self.shares(layout)[layout.len() - 1];
+        let moved = match (self, without_last) {
+            (KeyLocator::Ring(with), KeyLocator::Ring(without)) => {
+                let copies = with.owners(Token(0)).len() as f64;
+                with.diff(without).iter().map(|moved| width(moved.range) / copies).sum()
+            }
+            (KeyLocator::Maglev(with), KeyLocator::Maglev(without)) => {
+                with.iter().zip(without).filter(|(one, other)| one != other).count() as f64 / with.len() as f64
+            }
+            _ => minimum,
+        };
+        (moved, minimum)
+    }
+
+    /// Returns the bytes of its tables.
+    pub fn bytes(&self) -> usize {
+        match self {
+            KeyLocator::Ring(ring) => ring.bytes(),
+            KeyLocator::Jump(_) => 0,
+            KeyLocator::Rendezvous(groups) => groups.iter().map(|(_, nodes)| nodes.len() * size_of::<[u64; 2]>()).sum(),
+            KeyLocator::Maglev(table) => size_of_val(table.as_slice()),
+        }
+    }
+
+    /// Returns the wall-clock microseconds of a lookup, from the fastest of 20 short rounds.
+    pub fn lookup_time(&self) -> f64 {
+        let mut rng = Rng::from_seed(0);
+        let round = |_| {
+            let (clock, mut lookups) = (MonotonicClock::start(), 0.0);
+            let start = clock.now();
+            while clock.now().since(start) < Time::MILLISECOND {
+                black_box((0..500).map(|_| self.node(rng.next_u64())).sum::<usize>());
+                lookups += 500.0;
+            }
+            clock.now().since(start).0 as f64 / lookups
+        };
+        (0..20).map(round).fold(f64::INFINITY, f64::min)
+    }
+}
+
+/// Follows a key from node to node as a cluster grows. The generator is the paper's, so the nodes are too.
+fn jump(mut state: u64, nodes: usize) -> usize {
+    let mut node = 0;
+    loop {
+        state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
+        let next = f64::from(node + 1) * (2_147_483_648.0 / f64::from((state >> 33) as u32 + 1));
+        if next >= nodes as f64 {
+            return node as usize;
+        }
+        node = next as u32;
+    }
+}
+
+/// Every node draws a number for the key, and the highest wins. Between weights the highest `ln(draw) / weight` wins.
+fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
+    // The low 16 bits of a draw name its node, so that finding the highest needs no branch.
+    let draw = |(label, node): &(u64, usize)| {
+        let product = u128::from(hash ^ label) * 0x9e37_79b9_7f4a_7c15;
+        ((product as u64 ^ (product >> 64) as u64).wrapping_mul(0xbf58_476d_1ce4_e5b9) & !0xffff) | *node as u64
+    };
+    let score = |(weight, draw): &(f64, u64)| libm::log(*draw as f64 / u64::MAX as f64) / weight;
+    let winners = groups.iter().map(|(weight, nodes)| (*weight, nodes.iter().map(draw).fold(0, u64::max)));
+    winners.max_by(|one, other| score(one).total_cmp(&score(other))).map_or(0, |(_, draw)| usize::from(draw as u16))
+}
+
+/// The nodes take turns, heavier ones more often. Each takes the next free slot of its walk: a first slot and a step.
+pub fn maglev_table(slots: u64, mut walks: Vec<(u64, u64)>, weights: &[f64]) -> Vec<u16> {
+    const FREE: u16 = u16::MAX;
+    let mut table = vec![FREE; slots as usize];
+    // Times are kept as bits, which sort as positive numbers do.
+    let mut turns: BinaryHeap<_> = (0..walks.len()).map(|node| Reverse((0, node))).collect();
+    for _ in 0..slots {
+        let Some(mut turn) = turns.peek_mut() else { break };
+        let Reverse((time, node)) = &mut *turn;
+        let (slot, step) = &mut walks[*node];
+        while table[*slot as usize] != FREE {
+            *slot = (*slot + *step) % slots;
+        }
+        table[*slot as usize] = *node as u16;
+        *time = (f64::from_bits(*time) + 1.0 / weights[*node]).to_bits();
+    }
+    table
+}

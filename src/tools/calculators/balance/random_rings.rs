@@ -1,0 +1,83 @@
+//! The loads that a ring could have had if its nodes had other names.
+//!
+//! The gaps between random tokens are in proportion to independent exponential numbers. With one copy, a node's share is
+//! therefore in proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no
+//! tokens. With more copies the shares of neighbours depend on each other, and the rings are built.
+
+use super::hashing::KeyLocator;
+use crate::command::CommandError;
+use crate::ring::Ring;
+use crate::tools::calculators::QueryContext;
+use crate::tools::calculators::layout::{NodeLayout, normalized};
+use crate::types::rng::{Rng, RngStreams};
+
+/// Loads in many random rings, sorted.
+pub struct RandomRings {
+    /// The loads of single nodes.
+    pub loads: Vec<f64>,
+    /// The highest load of each ring.
+    pub fullest: Vec<f64>,
+}
+
+impl RandomRings {
+    pub fn draw(
+        context: &QueryContext<'_>,
+        layout: &NodeLayout,
+        vnodes: u64,
+        copies: u8,
+        rings: usize,
+    ) -> Result<RandomRings, CommandError> {
+        let (fair, seed) = (layout.fair_shares(), RngStreams::new(context.seed).number("rings"));
+        let rings = context.pool.map("random rings", rings, |ring| {
+            let shares = if copies == 1 {
+                let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
+                normalized(&Vec::from_iter(layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng))))
+            } else {
+                KeyLocator::Ring(Ring::new(&layout.random_members(vnodes, seed, ring), copies)).shares(layout)
+            };
+            let loads = loads(&shares, &fair);
+            (loads.iter().copied().fold(0.0, f64::max), (ring * loads.len() < MAX_LOADS).then_some(loads))
+        })?;
+        let fullest = sorted(rings.iter().map(|(fullest, _)| *fullest));
+        Ok(RandomRings { loads: sorted(rings.into_iter().filter_map(|(_, loads)| loads).flatten()), fullest })
+    }
+}
+
+/// Returns each node's load: its share divided by its fair share.
+pub fn loads(shares: &[f64], fair: &[f64]) -> Vec<f64> {
+    shares.iter().zip(fair).map(|(share, fair)| share / fair).collect()
+}
+
+/// Returns the standard deviation of loads from the fair load, 1.
+pub fn spread(loads: &[f64]) -> f64 {
+    (loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64).sqrt()
+}
+
+/// Returns the number that has this share of the others below it.
+pub fn quantile(sorted: &[f64], share: f64) -> f64 {
+    sorted[((sorted.len() - 1) as f64 * share).round() as usize]
+}
+
+pub fn sorted(numbers: impl IntoIterator<Item = f64>) -> Vec<f64> {
+    let mut numbers = Vec::from_iter(numbers);
+    numbers.sort_unstable_by(f64::total_cmp);
+    numbers
+}
+
+/// Draws from a gamma distribution whose shape is at least 1, by Cheng's rejection method (Applied Statistics, 1977).
+fn gamma(shape: f64, rng: &mut Rng) -> f64 {
+    let root = (2.0 * shape - 1.0).sqrt();
+    loop {
+        let (first, second) = (rng.unit(), rng.unit());
+        let exponent = libm::log(first / (1.0 - first)) / root;
+        let candidate = shape * libm::exp(exponent);
+        if shape + (shape + root) * exponent - candidate > libm::log(4.0 * first * first * second) {
+            return candidate;
+        }
+    }
+}
+
+/// The ends of an interval that holds 99 %.
+pub const INTERVAL: [f64; 2] = [0.005, 0.995];
+/// Rings beyond so many loads only add their fullest node.
+const MAX_LOADS: usize = 500_000;

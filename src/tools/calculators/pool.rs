@@ -1,0 +1,78 @@
+//! Long work on several threads, with a progress bar and Ctrl-C.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use rayon::prelude::*;
+
+use crate::command::{CommandError, Query};
+
+/// The threads of one command.
+pub struct Pool {
+    command: &'static str,
+    threads: rayon::ThreadPool,
+    interrupt: Arc<AtomicBool>,
+}
+
+impl Pool {
+    pub fn new(query: &Query, interrupt: Arc<AtomicBool>) -> Result<Pool, CommandError> {
+        let count = query.count("--threads", 1..=256)?.unwrap_or(0) as usize;
+        let threads = rayon::ThreadPoolBuilder::new().num_threads(count).build();
+        let threads =
+            threads.map_err(|error| query.error(format!("cannot start threads: {error}; try --threads 1")))?;
+        Ok(Pool { command: query.spec.name, threads, interrupt })
+    }
+
+    /// Returns the results of the parts `0..count`, in order. Ctrl-C is noticed between parts, so each should be short.
+    pub fn map<T: Send>(
+        &self,
+        label: &str,
+        count: usize,
+        part: impl Fn(usize) -> T + Sync,
+    ) -> Result<Vec<T>, CommandError> {
+        let style = ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = ProgressBar::with_draw_target(Some(count as u64), ProgressDrawTarget::hidden());
+        let bar = bar.with_style(style).with_message(label.to_owned());
+        let shown = OnceLock::new();
+        let run = |index| {
+            self.check().ok()?;
+            let result = part(index);
+            if bar.elapsed() > BAR_DELAY {
+                shown.get_or_init(|| bar.set_draw_target(ProgressDrawTarget::stderr()));
+            }
+            bar.inc(1);
+            Some(result)
+        };
+        let results: Option<_> = self.threads.install(|| (0..count).into_par_iter().with_max_len(1).map(run).collect());
+        bar.finish_and_clear();
+        self.check().map(|()| results.unwrap_or_default())
+    }
+
+    /// Returns an error after Ctrl-C.
+    pub fn check(&self) -> Result<(), CommandError> {
+        if self.interrupt.load(Ordering::Relaxed) {
+            return Err(CommandError::Stopped { command: self.command, holds: String::new() });
+        }
+        Ok(())
+    }
+}
+
+/// Shorter work shows no bar.
+const BAR_DELAY: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tools::calculators::testing::with_context;
+
+    #[test]
+    fn interrupt_stops_the_work() {
+        with_context("compare --threads 1", |context| {
+            let pool = &context.pool;
+            let result = pool.map("", 2, |_| assert!(!pool.interrupt.swap(true, Ordering::Relaxed)));
+            assert!(matches!(result, Err(CommandError::Stopped { command: "compare", .. })));
+        });
+    }
+}

@@ -1,0 +1,358 @@
+//! Latency and staleness of quorums by Monte Carlo: the WARS model of Bailis et al. (VLDB 2012).
+//!
+//! A trial draws the four [`Delays`] for each of N replicas. The write is done at the W-th smallest w + a. A read asks the
+//! replicas that its [`ReadStrategy`] names, and takes the first R responses. It is fresh if one of those replicas had the
+//! write when the read arrived. One trial serves all R and W and every t, for it yields the earliest t at which its read is
+//! fresh.
+
+use std::sync::{Mutex, PoisonError};
+
+use serde_json::Value;
+
+use super::distribution::{Distribution, TimeCounter};
+use super::{Pool, QueryContext};
+use crate::api::latency::Latency;
+use crate::cluster::delays::Delays;
+use crate::command::findings::Figure;
+use crate::command::render::{chance, counted, grouped, significant};
+use crate::command::{CommandError, Query, UsageError, latency, units};
+use crate::protocol::operation::WIDEN_AFTER;
+use crate::types::Time;
+use crate::types::rng::{Rng, RngStreams};
+
+/// The number of replicas, and how many of them answer a read and a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Quorums {
+    pub n: usize,
+    pub r: usize,
+    pub w: usize,
+}
+
+impl Quorums {
+    /// Returns all choices for `n` replicas, by R and then by W.
+    pub fn all(n: usize) -> impl Iterator<Item = Quorums> {
+        (1..=n).flat_map(move |r| (1..=n).map(move |w| Quorums { n, r, w }))
+    }
+
+    /// Returns true if every read meets a replica of every finished write.
+    pub fn overlap(self) -> bool {
+        self.r + self.w > self.n
+    }
+
+    /// Returns how many replicas may die while reads and writes work, and no acknowledged write is lost.
+    pub fn survives(self) -> usize {
+        (self.n - self.r.max(self.w)).min(self.w - 1)
+    }
+
+    pub fn figures(self) -> Vec<Figure> {
+        let columns = [("n", "N", self.n), ("r", "R", self.r), ("w", "W", self.w)];
+        columns.map(|(field, heading, count)| Figure::count(field, heading, count as u64)).into()
+    }
+}
+
+impl std::fmt::Display for Quorums {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "N={} R={} W={}", self.n, self.r, self.w)
+    }
+}
+
+/// The replicas that a read asks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadStrategy {
+    /// All N at once, as in Dynamo and in the paper.
+    All,
+    /// Only R.
+    Needed,
+    /// R at once. After this time, all that have not answered: the others, and the silent ones again.
+    Hedge(Time),
+}
+
+impl ReadStrategy {
+    const KVSIM: ReadStrategy = ReadStrategy::Hedge(WIDEN_AFTER);
+
+    /// Reads `--reads`.
+    fn read(query: &Query) -> Result<ReadStrategy, UsageError> {
+        let given = query.value("--reads", "all, needed or hedge:D (hedge:10ms)", |text| match text {
+            "all" => Some(ReadStrategy::All),
+            "needed" => Some(ReadStrategy::Needed),
+            _ => units::duration(text.strip_prefix("hedge:")?).map(ReadStrategy::Hedge),
+        })?;
+        match (given, query.has("--measure")) {
+            (_, false) => Ok(given.unwrap_or(ReadStrategy::KVSIM)),
+            // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
+            (None | Some(ReadStrategy::All), true) => Ok(ReadStrategy::All),
+            (Some(_), true) => Err(query.error("--measure checks only --reads all; remove --measure or --reads")),
+        }
+    }
+
+    /// Returns the strategy as `--reads` takes it.
+    fn flag(self) -> String {
+        match self {
+            ReadStrategy::All => "all".to_owned(),
+            ReadStrategy::Needed => "needed".to_owned(),
+            ReadStrategy::Hedge(after) => format!("hedge:{}ms", after.0 as f64 / 1_000.0),
+        }
+    }
+
+    /// Returns the strategy as a sentence for a headline.
+    pub fn sentence(self) -> String {
+        let asked = match self {
+            ReadStrategy::All => "all N replicas at once".to_owned(),
+            ReadStrategy::Needed => "only R replicas".to_owned(),
+            ReadStrategy::Hedge(after) => format!("R replicas, and all after {} ms", after.0 as f64 / 1_000.0),
+        };
+        let own = if self == ReadStrategy::KVSIM { ", as in kvsim" } else { "" };
+        format!("A read asks {asked}{own} (--reads {}).", self.flag())
+    }
+}
+
+/// The inputs of the model.
+pub struct StalenessModel {
+    pub delays: Delays,
+    /// The delays as they were typed.
+    pub name: String,
+    pub reads: ReadStrategy,
+    pub trials: u64,
+    pub seed: u64,
+}
+
+impl StalenessModel {
+    /// Reads `--preset`, `--latency`, `--round-trips`, `--delays`, `--reads` and `--trials`.
+    pub fn read(context: &QueryContext<'_>) -> Result<StalenessModel, CommandError> {
+        let query = context.query;
+        let presets = format!("one of {}", Delays::PRESETS.join(", "));
+        let preset = query.value("--preset", &presets, |name| Delays::preset(&name.to_ascii_lowercase()))?;
+        if ["--preset", "--latency", "--round-trips"].iter().filter(|flag| query.has(flag)).count() > 1 {
+            return Err(query.error("--preset, --latency and --round-trips cannot be combined; give one").into());
+        }
+        let (mut delays, mut name) = match (preset.zip(query.text("--preset")), query.text("--latency")) {
+            (Some((delays, name)), _) => (delays, name.to_owned()),
+            _ if let Some(path) = query.text("--round-trips") => {
+                // Two halves that are drawn apart would add up to other times than were measured.
+                let (out, back) = (read_latency(query, &format!("file:{path}"))?, Latency::Constant { ms: 0.0 });
+                let delays = Delays { write: out.clone(), read: out, ..Delays::equal(&back) };
+                (delays, format!("round trips from {path}, counted entirely on the request"))
+            }
+            (None, Some(spec)) => (Delays::equal(&read_latency(query, spec)?), spec.to_owned()),
+            (None, None) => {
+                let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.latency().clone());
+                (Delays::equal(&latency), format!("the simulated network ({latency})"))
+            }
+        };
+        if let Some(text) = query.text("--delays") {
+            let Delays { write, ack, read, response, .. } = &mut delays;
+            let mut unset = vec![("w=", write), ("a=", ack), ("r=", read), ("s=", response)];
+            for word in text.split_whitespace() {
+                let Some((prefix, delay)) = unset.extract_if(.., |(prefix, _)| word.starts_with(*prefix)).next() else {
+                    return context.refuse(
+                        "--delays takes w=, a=, r= and s=, each once; for example --delays 'w=exp:0.2 r=const:1'",
+                    );
+                };
+                *delay = read_latency(query, &word[prefix.len()..])?;
+            }
+            let is_complete = unset.is_empty() && delays.remote.0 == 0;
+            name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
+        }
+        let trials = query.count("--trials", 1_000..=1_000_000_000)?.unwrap_or(1_000_000);
+        Ok(StalenessModel { delays, name, reads: ReadStrategy::read(query)?, trials, seed: context.seed })
+    }
+
+    /// Returns the inputs for JSON.
+    pub fn fields(&self) -> Vec<(&'static str, Value)> {
+        vec![
+            ("delays", self.name.as_str().into()),
+            ("reads", self.reads.flag().into()),
+            ("trials", self.trials.into()),
+            ("seed", self.seed.into()),
+        ]
+    }
+
+    /// Returns the inputs for people.
+    pub fn remark(&self) -> String {
+        let (name, trials) = (&self.name, grouped(self.trials));
+        let Delays { write, ack, read, response, .. } = &self.delays;
+        let measured =
+            |delay: &Latency| if let Latency::Measured { times, .. } = delay { Some(times.len() as u64) } else { None };
+        let caution = match [write, ack, read, response].into_iter().filter_map(measured).min() {
+            Some(count @ ..10_000) => {
+                format!(" Warning: a file has only {}; p99.9 needs about 10,000.", counted(count, "sample"))
+            }
+            _ => String::new(),
+        };
+        format!(
+            "One-way delays: {name}. Model of Bailis et al. (VLDB 2012), {trials} trials. It assumes that all nodes \
+             are up, that the coordinator is not a replica, and that no request is retried apart from a hedged read. \
+             In kvsim, retries and local replicas can make requests faster.{caution}"
+        )
+    }
+
+    /// Runs the trials for each number of replicas.
+    pub fn predict_each(&self, replicas: &[u64], pool: &Pool) -> Result<Vec<Prediction>, CommandError> {
+        replicas.iter().map(|n| self.predict(*n as usize, pool)).collect()
+    }
+
+    /// Runs the trials for `n` replicas.
+    pub fn predict(&self, n: usize, pool: &Pool) -> Result<Prediction, CommandError> {
+        let series = 2 * n + n * (n - 1) / 2;
+        let counters: Vec<_> = (0..series).map(|_| Mutex::new(TimeCounter::new())).collect();
+        let counter = |index: usize| counters[index].lock().unwrap_or_else(PoisonError::into_inner);
+        pool.map(&format!("trials for N={n}"), self.trials.div_ceil(PART_TRIALS) as usize, |part| {
+            let mut rng = RngStreams::new(self.seed).stream(&format!("staleness {n} {part}"));
+            let mut times = vec![Vec::new(); series];
+            for _ in 0..PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS) {
+                trial(self, n, &mut rng, &mut times);
+            }
+            times.iter().enumerate().for_each(|(index, times)| counter(index).add(times));
+        })?;
+        let mut all = (0..series).map(|index| counter(index).distribution());
+        let (reads, writes) = (all.by_ref().take(n).collect(), all.by_ref().take(n).collect());
+        let fresh_after = Quorums::all(n).map(|quorums| if quorums.overlap() { None } else { all.next() });
+        let fresh_after = fresh_after.map(Option::unwrap_or_default).collect();
+        Ok(Prediction { n, trials: self.trials, reads, writes, fresh_after })
+    }
+}
+
+fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
+    latency::read(spec).map_err(|error| match error {
+        CommandError::Usage(UsageError::BadLatency { typed, at, expected }) => {
+            let hint = "for example uniform:1,3, or file:times.txt for measured times";
+            query.error(format!("'{typed}' is invalid at character {at}: expected {expected}; {hint}")).into()
+        }
+        CommandError::File { path, problem, remedy, .. } => {
+            CommandError::File { path, problem, changed: "nothing was computed".to_owned(), remedy }
+        }
+        error => error,
+    })
+}
+
+/// Adds one time in microseconds to each series: the read for each R, the write for each W, and then the earliest fresh t
+/// for all R and W that do not overlap.
+fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
+    let delays = &model.delays;
+    let [writer_centre, reader_centre] = [(); 2].map(|()| rng.below(n as u64) as usize);
+    let (mut acks, mut responses) = ([0; MAX_REPLICAS], [[None; 2]; MAX_REPLICAS]);
+    for replica in 0..n {
+        let mut draw =
+            |latency: &Latency, centre| latency.sample(rng).0 + u64::from(centre != replica) * delays.remote.0;
+        let (written, leaves) = (draw(&delays.write, writer_centre), draw(&delays.read, reader_centre));
+        acks[replica] = written + draw(&delays.ack, writer_centre);
+        let first = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
+        // Its earliest response if it is among the first R replicas, and if it is not.
+        responses[replica] = match model.reads {
+            ReadStrategy::All => [Some(first); 2],
+            ReadStrategy::Needed => [Some(first), None],
+            ReadStrategy::Hedge(after) => {
+                let leaves = after.0 + draw(&delays.read, reader_centre);
+                let hedged = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
+                [Some(if hedged.arrives < first.arrives { hedged } else { first }), Some(hedged)]
+            }
+        };
+    }
+    acks[..n].sort_unstable();
+    let (mut next, mut heard) = (2 * n, Vec::with_capacity(n));
+    for r in 1..=n {
+        heard.clear();
+        heard.extend((0..n).filter_map(|replica| responses[replica][usize::from(replica >= r)]));
+        // Of two responses that arrive together, the one that left first counts. The write must not decide it.
+        heard.sort_by_key(|response| (response.arrives, response.leaves));
+        series[r - 1].push(heard[r - 1].arrives);
+        series[n + r - 1].push(acks[r - 1]);
+        let lags = heard[..r].iter().map(|response| response.written.saturating_sub(response.leaves));
+        let fresh_from = lags.fold(u64::MAX, u64::min);
+        for done in &acks[..n - r] {
+            series[next].push(fresh_from.saturating_sub(*done));
+            next += 1;
+        }
+    }
+}
+
+/// A replica's response to a read. Times are microseconds from the start of the read, or of the write.
+#[derive(Clone, Copy)]
+struct ReadResponse {
+    arrives: u64,
+    leaves: u64,
+    /// The time at which the replica has the write.
+    written: u64,
+}
+
+/// The results of the trials for one N.
+pub struct Prediction {
+    pub n: usize,
+    trials: u64,
+    /// The latencies for each R, from 1.
+    pub reads: Vec<Distribution>,
+    /// The latencies for each W, from 1.
+    pub writes: Vec<Distribution>,
+    fresh_after: Vec<Distribution>,
+}
+
+impl Prediction {
+    /// Returns the results for one R and W.
+    pub fn of(&self, r: usize, w: usize) -> QuorumTimes<'_> {
+        let (read, write, fresh_after) =
+            (&self.reads[r - 1], &self.writes[w - 1], &self.fresh_after[(r - 1) * self.n + w - 1]);
+        QuorumTimes { quorums: Quorums { n: self.n, r, w }, trials: self.trials, read, write, fresh_after }
+    }
+
+    pub fn rows(&self) -> impl Iterator<Item = QuorumTimes<'_>> {
+        Quorums::all(self.n).map(|Quorums { r, w, .. }| self.of(r, w))
+    }
+}
+
+/// The predicted times for one N, R and W.
+#[derive(Clone, Copy)]
+pub struct QuorumTimes<'a> {
+    pub quorums: Quorums,
+    pub trials: u64,
+    pub read: &'a Distribution,
+    pub write: &'a Distribution,
+    /// The time after the acknowledgement of a write from which a read is fresh.
+    pub fresh_after: &'a Distribution,
+}
+
+impl QuorumTimes<'_> {
+    /// Returns the chance of a fresh read, `within` milliseconds after a write.
+    ///
+    /// A sample without a stale read does not prove that there is none. Then the text is a bound, with as many nines as the
+    /// trials can show.
+    pub fn fresh(&self, within: f64) -> Figure {
+        let share = self.fresh_after.share_within(within);
+        let text = match self.trials {
+            _ if self.quorums.overlap() => "always",
+            _ if share < 0.9999 => &chance(share),
+            30_000.. => ">99.99%",
+            3_000.. => ">99.9%",
+            _ => ">99%",
+        };
+        Figure::new("fresh", "fresh", share, text)
+    }
+}
+
+/// The quantiles of the columns of latencies.
+pub const QUANTILES: [f64; 3] = [0.5, 0.99, 0.999];
+
+/// Returns the [`QUANTILES`] of reads, then those of writes: field, heading and milliseconds.
+pub fn percentiles(read: &Distribution, write: &Distribution) -> [(&'static str, &'static str, f64); 6] {
+    let [read, write] = [read, write].map(|times| QUANTILES.map(|share| times.quantile(share)));
+    [
+        ("read_p50_ms", "read\np50", read[0]),
+        ("read_p99_ms", "read\np99", read[1]),
+        ("read_p999_ms", "read\np99.9", read[2]),
+        ("write_p50_ms", "write\np50", write[0]),
+        ("write_p99_ms", "write\np99", write[1]),
+        ("write_p999_ms", "write\np99.9", write[2]),
+    ]
+}
+
+/// Returns the bar of a latency, for a plot.
+pub fn milliseconds_bar(label: String, ms: f64) -> (String, f64, String) {
+    (label, ms, significant(ms) + " ms")
+}
+
+/// The largest N of the paper.
+pub const MAX_REPLICAS: usize = 10;
+/// Some milliseconds of work.
+const PART_TRIALS: u64 = 20_000;
+
+#[cfg(test)]
+mod tests;

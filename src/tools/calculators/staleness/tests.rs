@@ -1,0 +1,202 @@
+//! The model against cases that can be solved by hand, and the simulated cluster against the model.
+
+use serde_json::Value;
+
+use super::StalenessModel;
+use crate::api::ClientsOptions;
+use crate::cluster::delays::Delays;
+use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::command::latency;
+use crate::tools::calculators::measure::{Experiment, allowed_ranges, outside};
+use crate::tools::calculators::testing::{ask, ask_about, ask_json, numbers, with_context};
+use crate::types::{Level, Levels, Time};
+
+fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {
+    let mut rows = answer["rows"].as_array().unwrap().iter();
+    rows.find(|row| row["r"] == r && row["w"] == w).unwrap()[field].as_f64().unwrap()
+}
+
+#[track_caller]
+fn assert_near(found: f64, expected: f64) {
+    assert!((found / expected - 1.0).abs() < 0.04, "{found} is not {expected}");
+}
+
+#[test]
+fn each_of_the_four_delays_counts_once() {
+    let answer = ask_json("predict --delays 'w=1 a=2 r=4 s=8' --trials 1k --replicas 4");
+    assert_eq!(answer["rows"].as_array().unwrap().len(), 16);
+    let fields = ["write_p50_ms", "read_p999_ms", "fresh_at_0", "survives_reads", "survives_writes"];
+    assert_eq!(fields.map(|field| figure(&answer, (1, 2), field)), [3.0, 12.0, 1.0, 3.0, 2.0]);
+}
+
+/// An exponential delay has no memory: a replica that lacks the write at its acknowledgement still lacks it t later with
+/// the chance exp(-rate t). All responses arrive together, so a read hears random replicas.
+#[test]
+fn exponential_writes_match_their_formulas() {
+    let answer = ask_json("compare --latency 0 --delays w=exp:0.1 --within 10ms --trials 100k");
+    let e = std::f64::consts::E;
+    for (quorums, at_once, later) in
+        [((1, 1), 2.0 / 3.0, 1.0 / e), ((1, 2), 1.0 / 3.0, 1.0 / e), ((2, 1), 1.0 / 3.0, 1.0 / e / e)]
+    {
+        assert_near(1.0 - figure(&answer, quorums, "fresh_at_0"), at_once);
+        assert_near(1.0 - figure(&answer, quorums, "fresh"), at_once * later);
+    }
+    assert_near(figure(&answer, (1, 1), "t_999_ms"), 10.0 * libm::log(2_000.0 / 3.0));
+    assert_near(figure(&answer, (1, 1), "write_p99_ms"), 10.0 * libm::log(100.0) / 3.0);
+    assert_near(figure(&answer, (1, 3), "write_p50_ms"), -10.0 * libm::log(1.0 - libm::cbrt(0.5)));
+    assert_eq!(figure(&answer, (2, 2), "fresh_at_0"), 1.0);
+}
+
+#[test]
+fn stale_reads_fall_evenly_into_the_time_that_a_write_travels() {
+    let answer = ask_json("compare --reads all --preset wan --delays 'w=1 a=1 r=1 s=1' --trials 20k");
+    assert_near(figure(&answer, (1, 1), "fresh_at_0"), 1.0 / 3.0);
+    assert_near(figure(&answer, (1, 1), "stale_age_p50_ms"), 73.0 * 0.5);
+    assert_near(figure(&answer, (1, 1), "stale_age_p90_ms"), 73.0 * 0.9);
+    assert_eq!(figure(&answer, (2, 2), "read_p50_ms"), 152.0);
+}
+
+/// A round trip takes 1 ms, but 2 % of the messages pause for 40 ms.
+const PAUSES: &str = "mix:98%const:0.5+2%const:40";
+
+#[test]
+fn read_strategy_sets_the_tail() {
+    for (flag, p99, named) in [
+        ("--reads all", 1.0, "all N replicas at once (--reads all)."),
+        ("--reads needed", 40.5, "only R replicas (--reads needed)."),
+        ("--reads hedge:3ms", 4.0, "all after 3 ms (--reads hedge:3ms)."),
+        ("", 11.0, "as in kvsim (--reads hedge:10ms)."),
+    ] {
+        let line = format!("compare --latency {PAUSES} --trials 10k {flag}");
+        assert_near(figure(&ask_json(&line), (2, 2), "read_p99_ms"), p99);
+        assert!(ask(&line).unwrap().headline.ends_with(named), "{flag}");
+    }
+}
+
+/// The cluster's metrics time the requests at their coordinators, as the model does. Few of these have a copy.
+#[test]
+fn compare_agrees_with_clients() {
+    for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
+        let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.set_latency(latency::read(PAUSES).unwrap());
+        let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
+        let options = ClientsOptions { clients: 20, reads: 0.9, level: Some(level), duration: Time::SECOND };
+        cluster.start_clients(options).unwrap();
+        cluster.advance(Time::SECOND);
+        let metrics = cluster.metrics().operations;
+        let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.name == name).unwrap());
+        let mut measured = vec![("read_p50_ms", get.p50), ("read_p99_ms", get.p99), ("write_p50_ms", put.p50)];
+        // At ALL, 0.5 % of the reads wait out a pause. So small a sample cannot tell that from 1 %.
+        measured.retain(|(field, _)| level != Level::All || *field != "read_p99_ms");
+        for (field, time) in measured {
+            let (predicted, measured) = (numbers(&predicted, field)[row], time.0 as f64 / 1_000.0);
+            // The model has no disk.
+            assert!((measured - predicted).abs() < 0.2, "{level:?} {field}: {predicted}, measured {measured}");
+        }
+    }
+}
+
+/// Returns the write p99 of `compare` and of `clients` in milliseconds, and the headline.
+fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
+    let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    cluster.set_latency(latency::read(spec).unwrap());
+    let findings = ask_about(&cluster, "compare --trials 20k");
+    let options = ClientsOptions { clients: 20, reads: 0.0, level: Some(level), duration: Time::SECOND };
+    cluster.start_clients(options).unwrap();
+    cluster.advance(Time::SECOND);
+    let metrics = cluster.metrics().operations;
+    let measured = metrics.iter().find(|metrics| metrics.name == "put").unwrap().p99.0 as f64 / 1_000.0;
+    (numbers(&findings.tables[0], "write_p99_ms")[row], measured, findings.headline)
+}
+
+/// The pauses end before kvsim resends a write.
+#[test]
+fn write_tail_agrees_with_clients() {
+    for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
+        let (predicted, measured, _) = write_p99(PAUSES, level, row);
+        // The model has no disk, and the slowest syncs take half a millisecond.
+        assert!((measured - predicted).abs() < 1.0, "{level:?}: {predicted}, measured {measured}");
+    }
+}
+
+#[test]
+fn headline_names_resent_writes() {
+    let (predicted, measured, headline) = write_p99("mix:98%const:0.5+2%const:200", Level::All, 8);
+    assert!(predicted > 199.0 && (50.0..53.0).contains(&measured), "{predicted}, measured {measured}");
+    assert!(headline.contains("kvsim resends it after 50 ms"), "{headline}");
+    assert!(!ask("compare --trials 1k").unwrap().headline.contains("resends"));
+}
+
+#[test]
+fn headline_admits_no_fault_tolerance() {
+    let headline = ask("compare --replicas 1 --trials 1k").unwrap().headline;
+    assert!(headline.contains("but does not survive a dead node."), "{headline}");
+}
+
+#[test]
+fn figures_depend_on_the_seed_and_not_on_threads() {
+    let rows = |flags| ask_json(&format!("compare --replicas 2 --trials 50k --measure {flags}"));
+    let (one, other) = (rows("--threads 1"), rows("--seed 2"));
+    assert_eq!(one, rows("--threads 3"));
+    assert!(one["rows"] != other["rows"] && one["measured"] != other["measured"]);
+}
+
+#[test]
+fn the_cluster_agrees_with_the_model_for_every_preset() {
+    for preset in Delays::PRESETS {
+        let findings = ask(&format!("compare --preset {preset} --trials 50k --measure")).unwrap();
+        assert!(!findings.has_failed, "{preset}: {}", findings.headline);
+    }
+}
+
+#[test]
+fn a_cluster_that_reads_and_retries_in_its_own_way_differs() {
+    with_context("compare --reads all --preset ymmr --trials 50k", |context| {
+        let model = StalenessModel::read(context).unwrap();
+        let ranges = allowed_ranges(&model.predict(3, &context.pool).unwrap().of(1, 3), 0.0, 2_000);
+        let levels = Levels { read: Level::One, write: Level::All };
+        let experiment = Experiment { model: &model, n: 3, levels, asks_all_once: false, later: 0.0, trials: 2_000 };
+        let differing = outside(&experiment.run(&context.pool).unwrap(), &ranges);
+        assert!(differing.contains(&"read_p50_ms") && differing.contains(&"write_p99_ms"), "{differing:?}");
+    });
+}
+
+#[test]
+fn wrong_flags_are_named() {
+    for (flags, problem) in [
+        ("--preset ssd", "'ssd' is not one of lnkd-ssd"),
+        ("--preset wan --latency 1", "give one"),
+        ("--delays 'w=1 w=2'", "each once"),
+        ("--delays w=exp", "'exp' is invalid at character 1"),
+        ("--latency file:/no/such", "KV-E402"),
+        ("--replicas 1,003", "separated by commas"),
+        ("--reads hedge", "not all, needed or hedge:D"),
+        ("--reads needed --measure", "only --reads all"),
+        ("--replicas 0", "from 1 to 10"),
+        ("--replicas 8 --measure", "at most 7 replicas"),
+        ("--latency 6s --measure", "up to 10 s"),
+    ] {
+        let error = ask(&format!("compare --trials 1k {flags}")).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn round_trips_come_out_as_they_were_measured() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "1\n1 ms\n9\n").unwrap();
+    let line = format!("compare --replicas 1 --trials 1k --round-trips '{}'", file.path().display());
+    assert_near(figure(&ask_json(&line), (1, 1), "read_p50_ms"), 1.0);
+    assert_near(figure(&ask_json(&line), (1, 1), "write_p99_ms"), 9.0);
+    assert!(ask(&line).unwrap().remarks.concat().contains("only 3 samples"));
+}
+
+#[test]
+fn few_trials_claim_few_nines() {
+    for (trials, bound) in [("1k", ">99%"), ("30k", ">99.99%")] {
+        let findings = ask(&format!("compare --replicas 2 --latency 1 --trials {trials}")).unwrap();
+        assert!(findings.tables[0].rows[0].iter().any(|cell| cell.text == bound), "{trials}");
+    }
+}

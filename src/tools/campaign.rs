@@ -1,0 +1,189 @@
+//! `kvsim simulate`: whole clusters under random faults, seed by seed, with every invariant checked.
+//!
+//! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
+//! is [played](seed_run) on a [`Cluster`] whose observer checks every event. Then the faults end, and the cluster has to
+//! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
+//! also checked for [linearizability](crate::cluster::check::rules::history).
+//!
+//! A seed that fails is [shrunk](shrink), and reported with the command that replays it on any machine.
+//!
+//! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory. After a clear, a wrong clock,
+//! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
+//!
+//! Tests: `tests.rs`, `gate/tests.rs` and `shrink/tests.rs` here; `tests/cli_simulate.rs` for the command;
+//! `tests/planted.rs` shows that the checkers catch planted bugs.
+
+pub mod plan;
+pub mod profile;
+pub mod seed_run;
+pub mod shrink;
+
+mod clients;
+mod draw;
+mod gate;
+mod report;
+mod runner;
+
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{num::NonZero, ops::RangeInclusive, time::Duration};
+
+use clap::value_parser;
+use indicatif::{ProgressBar, ProgressStyle};
+
+use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile};
+use crate::cluster::Cluster;
+use crate::command::render::{TextStyle, TextWriter, grouped};
+use crate::command::{grammar::ArgKind, units};
+
+/// The flags of `kvsim simulate` itself.
+#[derive(clap::Args, Clone, Debug)]
+pub struct CampaignFlags {
+    /// Run seeds A to B, excluding B; --seed N runs a single seed [default: 1..1001]
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds, conflicts_with_all = ["duration", "minutes"])]
+    pub seeds: Option<(u64, u64)>,
+
+    /// Run seeds, starting at 1, for this long: 90s, 10m, 1h
+    #[arg(long = "for", value_name = "D", value_parser = parse_duration, conflicts_with = "minutes")]
+    pub duration: Option<Duration>,
+
+    /// The same as --for, in minutes
+    #[arg(long, value_name = "M", value_parser = value_parser!(u32).range(1..=MAX_MINUTES))]
+    pub minutes: Option<u32>,
+
+    /// Fail unless the campaign ran enough seeds and faults, and hit enough coverage probes
+    #[arg(long, value_enum, value_name = "GATE", conflicts_with_all = ["seeds", "duration", "minutes"])]
+    pub gate: Option<CoverageGate>,
+
+    /// Kinds of faults to inject
+    #[arg(long, value_enum, value_name = "PROFILE", default_value_t = Profile::Default)]
+    pub profile: Profile,
+
+    /// Operations per seed
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_OPS, value_parser = value_parser!(u32).range(1..=MAX_OPS))]
+    pub ops: u32,
+
+    /// Seeds to run in parallel [default: one per core]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
+    pub threads: Option<u16>,
+}
+
+impl CampaignFlags {
+    /// Returns true if a flag selects the seeds.
+    pub fn selects_seeds(&self) -> bool {
+        self.seeds.is_some() || self.duration.is_some() || self.minutes.is_some() || self.gate.is_some()
+    }
+}
+
+fn parse_seeds(text: &str) -> Result<(u64, u64), &'static str> {
+    let seeds = text.split_once("..").and_then(|(first, end)| first.parse().ok().zip(end.parse().ok()));
+    seeds.filter(|(first, end)| first < end).ok_or("expected A..B with A less than B, such as 1..1001 (B is excluded)")
+}
+
+fn parse_duration(text: &str) -> Result<Duration, String> {
+    let time = units::duration(text).filter(|time| time.0 > 0);
+    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("expected {}", ArgKind::Lifetime.name()))
+}
+
+/// The settings of a campaign.
+#[derive(Clone, Debug)]
+pub struct CampaignConfig {
+    seeds: RangeInclusive<u64>,
+    /// No seed is begun after this time.
+    duration: Option<Duration>,
+    gate: Option<CoverageGate>,
+    profile: Profile,
+    /// The number of nodes at the start; `None` leaves it to each seed.
+    nodes: Option<u16>,
+    /// The number of operations of a seed.
+    ops: u32,
+    threads: usize,
+    json: bool,
+}
+
+impl CampaignConfig {
+    /// Combines the flags of `simulate` with the global flags that it takes.
+    pub fn new(flags: &CampaignFlags, seed: Option<u64>, nodes: Option<u16>, json: bool) -> CampaignConfig {
+        let CampaignFlags { gate, profile, ops, .. } = *flags;
+        let duration = flags.duration.or(flags.minutes.map(|minutes| Duration::from_mins(minutes.into())));
+        let seeds = match (seed, flags.seeds, duration) {
+            (Some(seed), ..) => seed..=seed,
+            (None, Some((first, end)), _) => first..=end - 1,
+            (None, None, Some(_)) => 1..=u64::MAX,
+            (None, None, None) => 1..=gate.map_or(DEFAULT_SEEDS, |gate| gate.minimum().0),
+        };
+        let threads = flags.threads.map_or(std::thread::available_parallelism().map_or(1, NonZero::get), usize::from);
+        CampaignConfig { seeds, duration, gate, profile, nodes, ops, threads, json }
+    }
+
+    fn plan(&self, seed: u64) -> SeedPlan {
+        SeedPlan::draw(seed, self.profile, self.nodes.map(u32::from), u64::from(self.ops))
+    }
+}
+
+/// The result of a campaign.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CampaignStatus {
+    /// No seed failed.
+    Clean,
+    /// A seed violated an invariant.
+    Violated,
+    /// No seed failed, but the campaign did less than its gate requires.
+    BelowFloor,
+    /// No seed failed, but the campaign was interrupted.
+    Stopped,
+}
+
+/// Plays a campaign. Setting `stop` ends it after the seeds under way.
+///
+/// The summary goes to `out`. So does the report of a failing seed, except with JSON: then it goes to `err`. A progress bar
+/// is drawn on standard error if that is a terminal.
+pub fn run(
+    config: &CampaignConfig,
+    style: TextStyle,
+    stop: &AtomicBool,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> io::Result<CampaignStatus> {
+    let (bar, template) = match config.duration {
+        Some(_) => (ProgressBar::new_spinner(), "{elapsed} {msg}"),
+        None => (ProgressBar::new(config.seeds.end() - config.seeds.start() + 1), "{msg} {bar:30} {percent:>3} %"),
+    };
+    bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()));
+    let campaign = runner::play_all(config, stop, |totals| {
+        let [seeds, ops, faults] = [totals.seeds, totals.ops(), totals.faults()].map(grouped);
+        bar.set_position(totals.seeds);
+        bar.set_message(format!("{seeds} seeds, {ops} operations, {faults} faults"));
+    });
+    let mut page = TextWriter::new(style);
+    if let Some((seed, violation)) = &campaign.failed {
+        bar.set_message("a seed failed: shrinking it to a smaller run with the same failure");
+        let plan = config.plan(*seed);
+        let small = shrink::shrink(&plan, violation, &seed_run::play, &|| stop.load(Ordering::Relaxed));
+        bar.finish_and_clear();
+        report::failure(&mut page, style.width, config, [&plan, &small], &seed_run::play_with_trace(&small));
+    }
+    bar.finish_and_clear();
+    if config.json {
+        err.write_all(&page.into_bytes())?;
+        out.write_all(&report::json(config, &campaign))?;
+    } else {
+        report::text(&mut page, config, &campaign);
+        out.write_all(&page.into_bytes())?;
+    }
+    out.flush().map(|()| campaign.status())
+}
+
+/// Plays the first seed with a recorder, and returns its cluster; `None` if that does not start.
+pub fn record(config: &CampaignConfig) -> Option<Cluster> {
+    seed_run::record(&config.plan(*config.seeds.start()))
+}
+
+const DEFAULT_SEEDS: u64 = 1_000;
+const MAX_MINUTES: i64 = 7 * 24 * 60;
+const DEFAULT_OPS: u32 = 1_000;
+const MAX_OPS: i64 = 1_000_000;
+const MAX_THREADS: i64 = 256;
+
+#[cfg(test)]
+mod tests;

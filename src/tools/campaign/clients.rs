@@ -1,0 +1,115 @@
+//! The clients of a run: their requests, the answers, and whether a single copy of the data could have given them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::plan::{PlanOp, PlanRequest, value_of};
+use crate::api::{Error, OpReport, ReadReport, RequestOptions};
+use crate::cluster::check::rules::history::{self, HistoryAction, Observation};
+use crate::cluster::{Cluster, OperationId};
+use crate::types::{Time, Value};
+
+/// The requests of a plan that were started so far.
+#[derive(Debug, Default)]
+pub(super) struct PlanClients {
+    /// The requests without an answer, each with its start.
+    pub open: BTreeMap<OperationId, (PlanRequest, Time)>,
+    /// The operations on the keys that are [checked for linearizability](PlanRequest::is_in_history).
+    history: Vec<Observation<String>>,
+    /// Every key of a request.
+    pub keys: BTreeSet<String>,
+    /// True once a fault has ended the promise of KV-5: later reads are not checked.
+    pub is_history_over: bool,
+    /// The most that a clock was wrong.
+    pub max_skew: Time,
+    /// The number of answers by error code, and under `ok` the successes.
+    pub answers: BTreeMap<&'static str, u64>,
+}
+
+impl PlanClients {
+    /// Starts a request, and does not wait for its answer.
+    pub fn start(&mut self, cluster: &mut Cluster, request: &PlanRequest) {
+        let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl } else { None };
+        let options = RequestOptions { level: Some(request.level), via: request.via.clone(), ttl };
+        if !self.keys.contains(&request.key) {
+            self.keys.insert(request.key.clone());
+        }
+        let started = match request.op {
+            PlanOp::Put(number, _) => cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options),
+            PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
+            PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
+        };
+        match started {
+            Ok(id) => drop(self.open.insert(id, (request.clone(), cluster.now()))),
+            Err(error) => *self.answers.entry(error.code()).or_default() += 1,
+        }
+    }
+
+    /// Takes the answers that have arrived. Returns a violation if one of them is wrong or overdue.
+    pub fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
+        let now = cluster.now();
+        for (id, answer) in cluster.take_answers(|_| true) {
+            let Some((request, start)) = self.open.remove(&id) else { continue };
+            if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, start)) {
+                return Some(format!("KV-4 {}: a read shows an expired value, or hides one too early", request.key));
+            }
+            *self.answers.entry(answer.as_ref().map_or_else(Error::code, |_| "ok")).or_default() += 1;
+            let (action, finish) = match (request.op, answer) {
+                _ if !request.is_in_history() => continue,
+                (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
+                // It may have taken effect, or may do so later.
+                (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. } | Error::ReplicaDisks { .. })) => {
+                    (HistoryAction::Write(value), None)
+                }
+                (PlanOp::Get, Ok(OpReport::Read(read))) if !self.is_history_over => {
+                    (HistoryAction::Read(read.value.map(number_of)), Some(now.0))
+                }
+                _ => continue,
+            };
+            self.history.push(Observation { key: request.key, start: start.0, finish, action });
+        }
+        // The oldest request is the first to be overdue.
+        let (oldest, start) = self.open.values().next()?;
+        let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
+        is_overdue.then(|| format!("KV-11 {}: a client has no answer after its deadline", oldest.key))
+    }
+
+    /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
+    pub fn check_history(&self) -> Option<(Time, String)> {
+        // A write without an answer may have been read.
+        let open = self.open.values().filter(|(request, _)| request.is_in_history()).filter_map(|(request, start)| {
+            let PlanOp::Put(value, _) = request.op else { return None };
+            Some(Observation {
+                key: request.key.clone(),
+                start: start.0,
+                finish: None,
+                action: HistoryAction::Write(value),
+            })
+        });
+        let all: Vec<Observation<String>> = self.history.iter().cloned().chain(open).collect();
+        history::check(&all).first()?;
+        let anomaly_by = |time: u64| {
+            let earlier =
+                all.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
+            history::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
+        };
+        let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
+        let time = *times.get(times.partition_point(|time| anomaly_by(*time).is_none()))?;
+        Some((Time(time), format!("KV-5 {}", anomaly_by(time)?)))
+    }
+
+    fn ignores_expiry(&self, read: &ReadReport, start: Time) -> bool {
+        let answered = start.plus(read.took);
+        read.expires.is_some_and(|expires| match read.value {
+            Some(_) => expires.plus(self.max_skew) <= answered,
+            None => expires > answered.plus(self.max_skew),
+        })
+    }
+}
+
+/// The inverse of [`value_of`]. Any other value gives a number that no put writes.
+fn number_of(value: Value) -> u64 {
+    std::str::from_utf8(&value).ok().and_then(|text| text.trim_end_matches('.').parse().ok()).unwrap_or(u64::MAX)
+}
+
+/// A client whose coordinator has died learns of that shortly after its deadline.
+const GRACE: Time = Time(1_000_000);

@@ -1,0 +1,388 @@
+//! Draws the plan of a seed. The order of the draws is part of what a seed means: any change here changes every plan.
+
+use std::collections::VecDeque;
+
+use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use super::profile::{NemesisKind, Profile};
+use crate::api::latency::Latency;
+use crate::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage};
+use crate::cluster::{ClusterConfig, Trap, TrapEffect};
+use crate::storage::log::SyncPolicy;
+use crate::types::rng::{Rng, RngStreams};
+use crate::types::{Level, Limits, Time};
+
+impl SeedPlan {
+    /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.
+    pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
+        let streams = RngStreams::new(seed);
+        let mut rng = streams.stream("swarm");
+        // There are few keys. Two shards are enough to try the code that spans shards.
+        let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
+        config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
+        config.copies = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
+        config.vnodes = pick(&mut rng, &[4, 8, 16, 64]);
+        config.sync = match profile {
+            Profile::BeyondBudget => pick(&mut rng, &[SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Interval]),
+            _ => pick(&mut rng, &[SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never]),
+        };
+        config.hints.ttl = pick(&mut rng, &[Time(2_000_000), Time(60_000_000)]);
+        // A run waits for a repair at its end, so long intervals are expensive.
+        config.agents.repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
+        config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
+        config.recover_prefix = rng.below(2) == 0;
+        let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
+        let mut generator = PlanGenerator::new(rng, profile, &config, joins);
+        let steps = generator.steps(ops);
+
+        let rng = &mut streams.stream("limits");
+        config.hints.capacity = if rng.below(2) == 0 { tiny(rng) } else { usize::MAX };
+        config.cache_entries = tiny(rng);
+        config.limits = Limits {
+            page_keys: tiny(rng),
+            page_bytes: tiny(rng) * ENTRY_BYTES,
+            frame_bytes: MAX_ENTRY_BYTES + streams.stream("frames").below(ENTRY_BYTES as u64) as usize,
+            streams: tiny(rng),
+            hint_window: tiny(rng),
+            repair_parts: tiny(rng).max(2),
+            repair_versions: tiny(rng) as u64,
+            // A node owns about three ranges for each of its tokens.
+            digest_ranges: tiny(rng) * usize::from(config.vnodes),
+            merge_records: tiny(rng),
+        };
+        config.rare_branches = rng.below(4) == 0;
+        let outage = outage(rng);
+        let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
+        SeedPlan { config, steps, outage, damages_all }
+    }
+}
+
+/// Makes some clusters small, and lets some begin with one node, as real ones do. Returns the number of nodes that join.
+fn draw_size(rng: &mut Rng, config: &mut ClusterConfig) -> usize {
+    let (first, joins) = match rng.below(8) {
+        0 => (1, 0),
+        1 => (2, 0),
+        2 | 3 => (1, config.nodes - 1),
+        _ => (config.nodes, 0),
+    };
+    config.nodes = first;
+    joins
+}
+
+/// Makes a clock wrong by `small` microseconds; or with `rng`, mostly by seconds or hours, and perhaps all clocks.
+fn skew(node: String, small: i64, rng: Option<&mut Rng>) -> NemesisOp {
+    let Some(rng) = rng else { return NemesisOp::Fault(Fault::Skew { node, us: small }) };
+    // No clock goes below zero. So a step back by hours is mostly the end of an error forward.
+    let us = small + pick(rng, &[0, 0, -4, -1, 1, 4, -3_600, 3_600, 3_600, 7_200]) * 1_000_000;
+    if rng.below(2) == 0 { NemesisOp::SkewAll(us) } else { NemesisOp::Fault(Fault::Skew { node, us }) }
+}
+
+fn outage(rng: &mut Rng) -> Option<Outage> {
+    (rng.below(4) == 0).then(|| pick(rng, &[Outage::Dead, Outage::Dead, Outage::Deaf, Outage::Mute]))
+}
+
+/// Draws a size from 1 to 4.
+fn tiny(rng: &mut Rng) -> usize {
+    1 + rng.below(4) as usize
+}
+
+/// Draws steps. It tracks a guess at the state of the cluster, so that most steps make sense when they are played.
+struct PlanGenerator {
+    rng: Rng,
+    /// The kinds that this seed turns on, each with its weight.
+    kinds: Vec<(NemesisKind, u64)>,
+    /// The mean number of requests between two nemesis operations.
+    calm: u64,
+    /// The mean time between two requests, in microseconds.
+    gap: u64,
+    levels: &'static [Level],
+    keys: u64,
+    /// The percentage of reads among the requests.
+    reads: u64,
+    /// The percentage of deletes among the writes of the keys that have deletes.
+    deletes: u64,
+    /// The percentage of puts of those keys that expire.
+    expiring: u64,
+    /// The percentage of requests that name their coordinator.
+    routed: u64,
+    last_value: u64,
+    last_node: usize,
+    members: Vec<String>,
+    down: Vec<String>,
+    paused: Vec<String>,
+    /// True if no more disks are damaged. With two damaged disks no copy might be left; and a ring change that needs a node
+    /// which refuses its log never ends.
+    spares_disks: bool,
+    /// The fewest members with which a disk is damaged. A node that refuses its log must be removable.
+    min_to_damage: usize,
+    /// The fewest members that removals leave.
+    min_members: usize,
+    /// The number of nodes that have yet to join before the faults begin.
+    joins: usize,
+    /// The first node of a cluster that has grown from one. Bit rot hits it first, because the start of its log says
+    /// that it is alone.
+    founder: Option<String>,
+    /// The node whose files were copied, and are put back next.
+    backed_up: Option<String>,
+    /// The remaining steps of a fault that has several.
+    pending: VecDeque<NemesisOp>,
+    /// Draws clock errors of seconds and hours, in the seeds that have them.
+    clocks: Option<Rng>,
+    /// True if admin commands come several at a time.
+    has_several_operators: bool,
+}
+
+impl PlanGenerator {
+    fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig, joins: usize) -> PlanGenerator {
+        let (kinds, streams) = (profile.swarm(&mut rng), RngStreams::new(config.seed));
+        let ring_changes = [NemesisKind::Join, NemesisKind::Leave, NemesisKind::ForcedRemoval];
+        PlanGenerator {
+            calm: pick(&mut rng, &[4, 8, 16]),
+            gap: pick(&mut rng, &[200, 1_000, 5_000, 20_000]),
+            levels: pick(&mut rng, &LEVEL_SETS),
+            keys: 2 + rng.below(20),
+            reads: 20 + rng.below(60),
+            deletes: pick(&mut rng, &[0, 0, 10, 30]),
+            expiring: pick(&mut rng, &[0, 30]),
+            routed: pick(&mut rng, &[0, 30]),
+            last_value: 0,
+            last_node: config.nodes,
+            members: (1..=config.nodes).map(|number| format!("node{number}")).collect(),
+            down: Vec::new(),
+            paused: Vec::new(),
+            spares_disks: !config.recover_prefix && kinds.iter().any(|(kind, _)| ring_changes.contains(kind)),
+            min_to_damage: if config.recover_prefix { 1 } else { MIN_MEMBERS },
+            min_members: MIN_MEMBERS.min(config.nodes + joins),
+            joins,
+            founder: (joins > 0).then(|| "node1".to_owned()),
+            backed_up: None,
+            pending: VecDeque::new(),
+            clocks: Some(streams.stream("clocks")).take_if(|rng| rng.below(3) > 0),
+            has_several_operators: streams.stream("operators").below(4) == 0,
+            kinds,
+            rng,
+        }
+    }
+
+    fn steps(&mut self, ops: u64) -> Vec<PlanStep> {
+        let mut steps = Vec::new();
+        for op in 1..=ops {
+            let joins = self.joins;
+            steps.extend(self.nemesis_op().map(PlanStep::Nemesis));
+            steps.push(PlanStep::Request(self.request()));
+            steps.extend((self.joins < joins).then_some(PlanStep::Advance(JOIN_TIME)));
+            // Some requests come at the same time.
+            if self.rng.below(4) > 0 {
+                // A rare pause is long enough for failure detection, elections and retries.
+                let (least, spread) = if self.rng.below(300) == 0 { (500_000, 5_000_000) } else { (0, 2 * self.gap) };
+                steps.push(PlanStep::Advance(Time(least + self.rng.below(spread))));
+            }
+            // The last check comes with the end of the plan.
+            steps.extend((op.is_multiple_of((ops / CHECKS).max(1)) && op < ops).then_some(PlanStep::Check));
+        }
+        steps
+    }
+
+    fn request(&mut self) -> PlanRequest {
+        let number = self.rng.below(self.keys);
+        let level = self.levels[number as usize % self.levels.len()];
+        // A history with deletes is checked by other rules, so only some keys have them.
+        let has_deletes = self.deletes + self.expiring > 0 && number % 5 < 2;
+        let key = format!("{}{}{number}", if has_deletes { "d" } else { "" }, level.name());
+        let op = if self.rng.below(100) < self.reads {
+            PlanOp::Get
+        } else if has_deletes && self.rng.below(100) < self.deletes {
+            PlanOp::Delete
+        } else {
+            self.last_value += 1;
+            let expires = has_deletes && self.rng.below(100) < self.expiring;
+            PlanOp::Put(self.last_value, expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)))
+        };
+        let via = if self.rng.below(100) < self.routed { pick_node(&mut self.rng, &self.members) } else { None };
+        PlanRequest { key, level, via: via.filter(|node| !self.down.contains(node)), op }
+    }
+
+    fn nemesis_op(&mut self) -> Option<NemesisOp> {
+        if let Some(op) = self.pending.pop_front() {
+            return Some(op);
+        }
+        if self.rng.below(self.calm) > 0 || self.kinds.is_empty() {
+            return None;
+        }
+        if self.joins > 0 {
+            self.joins -= 1;
+            return self.draw(NemesisKind::Join);
+        }
+        let lots = || self.kinds.iter().flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
+        let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
+        // A run in which most nodes are down shows little.
+        let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::ScheduledKill);
+        let restarts = is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0;
+        let op = self.draw(if restarts { NemesisKind::Restart } else { kind })?;
+        Some(if self.has_several_operators && op.command().is_some() { self.together_with(op) } else { op })
+    }
+
+    /// Draws up to two more admin commands that come at the same moment as `first`.
+    fn together_with(&mut self, first: NemesisOp) -> NemesisOp {
+        let mut ops = vec![first];
+        for _ in 0..2 {
+            let kind = pick(&mut self.rng, &[NemesisKind::Join, NemesisKind::Leave, NemesisKind::Clear]);
+            let is_on = self.kinds.iter().any(|(other, _)| *other == kind);
+            ops.extend(self.draw(if is_on { kind } else { NemesisKind::Repair }));
+        }
+        NemesisOp::Together(ops)
+    }
+
+    /// Draws an operation of a kind; `None` if that is not possible now.
+    fn draw(&mut self, kind: NemesisKind) -> Option<NemesisOp> {
+        let PlanGenerator { rng, members, down, paused, .. } = self;
+        let node = pick_node(rng, members)?;
+        Some(match kind {
+            NemesisKind::Partition | NemesisKind::OneWay => {
+                // The third group is on neither side.
+                let mut sides = vec![Vec::new(); 3];
+                members.iter().for_each(|member| sides[rng.below(3) as usize].push(member.clone()));
+                sides.pop();
+                let is_one_way = kind == NemesisKind::OneWay;
+                (!sides.iter().any(Vec::is_empty))
+                    .then_some(NemesisOp::Fault(Fault::Partition { sides, is_one_way }))?
+            }
+            NemesisKind::Drop => NemesisOp::Fault(Fault::Drop { percent: 1.0 + rng.below(25) as f64 }),
+            NemesisKind::Duplicate => NemesisOp::Fault(Fault::Duplicate { percent: 1.0 + rng.below(25) as f64 }),
+            NemesisKind::Latency => NemesisOp::Fault(Fault::Latency(Latency::parse(pick(rng, &LATENCIES)).ok()?)),
+            NemesisKind::Slow => NemesisOp::Fault(Fault::Slow { node, factor: 2.0 + rng.below(50) as f64 }),
+            NemesisKind::Skew => skew(node, rng.below(800_000) as i64 - 400_000, self.clocks.as_mut()),
+            NemesisKind::DiskFull => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Full) }),
+            NemesisKind::DiskFailing => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Failing) }),
+            NemesisKind::DiskSlow => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Slow) }),
+            NemesisKind::Pause => NemesisOp::Fault(Fault::Pause { node: add(paused, node) }),
+            NemesisKind::Resume => NemesisOp::Resume(take_node(rng, paused)?),
+            NemesisKind::ScheduledKill => {
+                let at = pick(rng, &KillStage::ALL);
+                NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss: rng.below(2) == 0 })
+            }
+            NemesisKind::Corrupt => NemesisOp::Corrupt(rng.below(40) as f64),
+            NemesisKind::Kill => NemesisOp::Kill { node: add(down, node), power_loss: false },
+            NemesisKind::PowerLoss => NemesisOp::Kill { node: add(down, node), power_loss: true },
+            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && members.len() >= self.min_to_damage => {
+                self.spares_disks = true;
+                let damage = if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped };
+                let founder =
+                    self.founder.take().filter(|founder| members.contains(founder) && !down.contains(founder));
+                let node = founder.filter(|_| kind == NemesisKind::Rot).unwrap_or(node);
+                NemesisOp::Damage { node: add(down, node), damage }
+            }
+            // A single node has no witness.
+            NemesisKind::Backup if !self.spares_disks && members.len() > 1 => match self.backed_up.take() {
+                Some(node) => {
+                    self.spares_disks = true;
+                    NemesisOp::Damage { node: add(down, node), damage: DiskCorruption::Backup }
+                }
+                None => NemesisOp::BackUp(self.backed_up.insert(node).clone()),
+            },
+            NemesisKind::SyncTrap => {
+                let nth = 1 + rng.below(8) as u32;
+                NemesisOp::Trap(power_loss_at(rng, node, Trap::DISK_SYNC, nth))
+            }
+            NemesisKind::DoublePowerLoss => self.double_power_loss(node),
+            NemesisKind::Restart => NemesisOp::Restart(take_node(rng, down)?),
+            NemesisKind::Join if members.len() < MAX_MEMBERS => {
+                self.last_node += 1;
+                NemesisOp::Join(add(members, format!("node{}", self.last_node)), pick(rng, &[1.0, 1.0, 0.25, 2.0]))
+            }
+            NemesisKind::Leave | NemesisKind::ForcedRemoval if members.len() > self.min_members => {
+                let force = kind == NemesisKind::ForcedRemoval;
+                let node = if force { pick_node(rng, down)? } else { node };
+                members.retain(|other| *other != node);
+                down.retain(|other| *other != node);
+                NemesisOp::Leave { node, force }
+            }
+            NemesisKind::MessageTrap | NemesisKind::KillTrap => {
+                let time = Time(pick(rng, &[1, 20, 150, 700]) * 1_000);
+                let effect = match (kind, rng.below(2) == 0) {
+                    (NemesisKind::KillTrap, power_loss) => TrapEffect::Kill { power_loss, down_for: time },
+                    (_, true) => TrapEffect::Lose,
+                    (_, false) => TrapEffect::Delay(time),
+                };
+                NemesisOp::Trap(Trap { node, message: pick(rng, &TRAPPED), nth: tiny(rng) as u32, effect })
+            }
+            // A clear is rare, since it also deletes the harm that other faults have done to the data.
+            NemesisKind::Clear if rng.below(4) == 0 => NemesisOp::Clear,
+            NemesisKind::Repair => NemesisOp::Repair,
+            NemesisKind::Heal => NemesisOp::Heal(pick(rng, &HEAL_SCOPES)),
+            _ => return None,
+        })
+    }
+
+    /// Cuts the power of `node`, and again when its restore is about to be synced. An old fence may reach its next run.
+    fn double_power_loss(&mut self, node: String) -> NemesisOp {
+        let effect = TrapEffect::Repeat(Time(self.rng.below(150_000)));
+        let repeat = Trap { node: node.clone(), message: "fence", nth: 1, effect };
+        let second = power_loss_at(&mut self.rng, node.clone(), "sync", 1);
+        self.pending.extend([NemesisOp::Trap(repeat), NemesisOp::Trap(second), NemesisOp::Restart(node.clone())]);
+        NemesisOp::Kill { node, power_loss: true }
+    }
+}
+
+/// Returns a trap that cuts the power of `node` so briefly that a running change does not give up on it.
+fn power_loss_at(rng: &mut Rng, node: String, message: &'static str, nth: u32) -> Trap {
+    let down_for = Time(pick(rng, &[1, 20, 150]) * 1_000);
+    Trap { node, message, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
+}
+
+fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+    choices[rng.below(choices.len() as u64) as usize]
+}
+
+fn pick_node(rng: &mut Rng, nodes: &[String]) -> Option<String> {
+    nodes.get(rng.below(nodes.len() as u64) as usize).cloned()
+}
+
+/// Picks a node, and removes it from the list.
+fn take_node(rng: &mut Rng, nodes: &mut Vec<String>) -> Option<String> {
+    pick_node(rng, nodes).inspect(|node| nodes.retain(|other| other != node))
+}
+
+/// Adds a node to a list, and returns it.
+fn add(nodes: &mut Vec<String>, node: String) -> String {
+    nodes.push_mut(node).clone()
+}
+
+const LEVEL_SETS: [&[Level]; 4] =
+    [&[Level::Quorum], &[Level::Quorum, Level::One], &[Level::Quorum], &[Level::One, Level::All, Level::Quorum]];
+const LATENCIES: [&str; 4] = ["uniform:1,3", "const:5", "exp:0.2", "uniform:0.1,50"];
+const HEAL_SCOPES: [HealScope; 4] = [HealScope::Network, HealScope::All, HealScope::Disk, HealScope::Clock];
+/// The messages that traps wait for: those of elections, ring changes, repairs and hints.
+const TRAPPED: [&str; 20] = [
+    "pre-vote",
+    "ask for vote",
+    "vote",
+    "propose",
+    "progress",
+    "topology",
+    "fence",
+    "fenced",
+    "a page",
+    "absorb",
+    "absorbed",
+    "sync",
+    "done",
+    "restored",
+    "discard",
+    "digests",
+    "promise",
+    "raise floor",
+    "hint",
+    "write back",
+];
+/// The approximate size of a key with its value.
+const ENTRY_BYTES: usize = 24;
+/// The size of the longest key with the longest value. No page of these tiny sizes has more.
+const MAX_ENTRY_BYTES: usize = 40;
+/// The number of full checks during the steps of a run.
+const CHECKS: u64 = 4;
+/// The time in which a join without faults is over.
+const JOIN_TIME: Time = Time(300_000);
+/// More nodes would only cost time.
+const MAX_MEMBERS: usize = 9;
+/// With fewer nodes, none would be left when two copies are lost at once.
+const MIN_MEMBERS: usize = 3;

@@ -1,0 +1,46 @@
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::tools::campaign::seed_run::SeedOutcome;
+
+fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
+    let outcome = SeedOutcome {
+        answers: BTreeMap::from([("ok", ops)]),
+        faults: BTreeMap::from([("kill", faults)]),
+        probes: probes.iter().map(|probe| (*probe, 1)).collect(),
+        ..SeedOutcome::default()
+    };
+    let mut totals = Totals::default();
+    totals.add(&outcome);
+    totals
+}
+
+#[test]
+fn a_campaign_that_did_enough_lacks_nothing() {
+    assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..27])), [""; 0]);
+    assert_eq!(CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL)), [""; 0]);
+}
+
+#[test]
+fn each_floor_is_named() {
+    let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..26]));
+    assert_eq!(
+        lacks,
+        [
+            "operations: 1999999 of 2000000",
+            "faults: 299999 of 300000",
+            "probes: 26 of 27; never hit: expired value read, coordinator without a copy, data cleared, crash at a \
+             chosen message, \
+             chosen message lost, quorum recovered alone, all logs damaged"
+        ]
+    );
+    let lacks = CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL[1..]));
+    assert_eq!(lacks, ["probes: 32 of 33; never hit: torn tail recovered"]);
+}
+
+#[test]
+fn at_most_one_seed_in_a_hundred_ends_without_a_leader() {
+    let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
+    (totals.seeds, totals.stranded) = (2_000, 21);
+    assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);
+}

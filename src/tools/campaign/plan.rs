@@ -1,0 +1,268 @@
+//! The plan of one seed: a list of steps that is drawn before anything runs, so that a failing plan can be played again
+//! without some of them.
+//!
+//! Each seed turns on a random part of the faults that its [profile](super::profile::Profile) allows, at a random intensity
+//! (Groce et al., "Swarm Testing", 2012): a fault that is always on hides the bugs that need its absence.
+//!
+//! Caveat: a step may be refused when its time comes, such as the removal of a node that never joined. That is intended.
+
+use std::fmt;
+
+use crate::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
+use crate::cluster::{Cluster, ClusterConfig, Trap};
+use crate::types::{Level, Time};
+
+/// The plan of one seed.
+#[derive(Clone, Debug)]
+pub struct SeedPlan {
+    /// The cluster at the start, with the seed.
+    pub config: ClusterConfig,
+    /// The steps, in order.
+    pub steps: Vec<PlanStep>,
+    /// If set, only a quorum is healed after the steps, and the other nodes suffer this fault.
+    pub outage: Option<Outage>,
+    /// True if the logs of all nodes are damaged at the very end.
+    pub damages_all: bool,
+}
+
+impl SeedPlan {
+    /// Returns the number of requests.
+    pub fn ops(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step, PlanStep::Request(_))).count()
+    }
+}
+
+/// The lasting fault of the nodes outside a healed quorum.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outage {
+    /// They are dead.
+    Dead,
+    /// They send, and receive nothing.
+    Deaf,
+    /// They receive, and nothing that they send arrives.
+    Mute,
+}
+
+/// One step of a plan. It is displayed as the command that does it.
+#[derive(Clone, PartialEq, Debug)]
+pub enum PlanStep {
+    /// A client sends a request. The plan does not wait for the answer.
+    Request(PlanRequest),
+    /// Virtual time moves on.
+    Advance(Time),
+    /// Something breaks, heals or changes.
+    Nemesis(NemesisOp),
+    /// Every invariant is checked.
+    Check,
+}
+
+/// The request of a client.
+#[derive(Clone, PartialEq, Debug)]
+pub struct PlanRequest {
+    /// The key. Each key is used at one level only.
+    pub key: String,
+    /// The consistency level.
+    pub level: Level,
+    /// The coordinator, if not the first replica.
+    pub via: Option<String>,
+    /// The operation.
+    pub op: PlanOp,
+}
+
+impl PlanRequest {
+    /// Returns true if its key is checked for linearizability: it is used at quorum, without deletes and expiry.
+    pub(super) fn is_in_history(&self) -> bool {
+        self.level == Level::Quorum && !self.key.starts_with('d')
+    }
+}
+
+/// An operation on a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlanOp {
+    /// Writes the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
+    Put(u64, Option<Time>),
+    /// Reads the key.
+    Get,
+    /// Deletes the key.
+    Delete,
+}
+
+/// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
+pub fn value_of(number: u64) -> String {
+    format!("{number}{}", ".".repeat((number * 7 % 23) as usize))
+}
+
+/// A fault or an admin command: an operation of the "nemesis", as Jepsen calls the process that disturbs a test.
+#[derive(Clone, PartialEq, Debug)]
+pub enum NemesisOp {
+    /// Turns a fault on.
+    Fault(Fault),
+    /// Sets the clocks of all nodes this many microseconds ahead of virtual time.
+    SkewAll(i64),
+    /// Flips a bit in this percentage of gossip messages.
+    Corrupt(f64),
+    /// Kills the process of `node`. A `power_loss` also takes what its disk had not synced.
+    Kill { node: String, power_loss: bool },
+    /// Cuts the power of `node`, and does `damage` to its disk.
+    Damage { node: String, damage: DiskCorruption },
+    /// Copies the files of a node.
+    BackUp(String),
+    /// Starts a node again.
+    Restart(String),
+    /// Resumes a paused node.
+    Resume(String),
+    /// Ends faults.
+    Heal(HealScope),
+    /// Sets a fault that waits for one message.
+    Trap(Trap),
+    /// Deletes all data.
+    Clear,
+    /// Adds a node of this weight.
+    Join(String, f64),
+    /// Removes `node`; with `force` as a dead one.
+    Leave { node: String, force: bool },
+    /// Runs anti-entropy.
+    Repair,
+    /// Gives these admin commands at the same moment, as several operators do. Each waits for its own result.
+    Together(Vec<NemesisOp>),
+}
+
+impl NemesisOp {
+    /// Returns the name under which it is counted.
+    pub fn name(&self) -> &'static str {
+        match self {
+            NemesisOp::Fault(fault) => match fault {
+                Fault::Partition { is_one_way: true, .. } => "partition one way",
+                Fault::Partition { .. } => "partition",
+                Fault::Drop { .. } => "drop",
+                Fault::Duplicate { .. } => "duplicate",
+                Fault::Latency(_) => "latency",
+                Fault::Slow { .. } => "slow",
+                Fault::Skew { .. } => "skew",
+                Fault::Pause { .. } => "pause",
+                Fault::ScheduledKill { .. } => "kill at a stage",
+                Fault::Disk { fault: Some(DiskFault::Full), .. } => "disk full",
+                Fault::Disk { fault: Some(DiskFault::Slow), .. } => "disk slow",
+                Fault::Disk { .. } => "disk failing",
+            },
+            NemesisOp::SkewAll(_) => "skew of all nodes",
+            NemesisOp::Corrupt(_) => "corrupt gossip",
+            NemesisOp::Kill { power_loss: true, .. } => "power loss",
+            NemesisOp::Kill { .. } => "kill",
+            NemesisOp::Damage { damage, .. } => damage.name(),
+            NemesisOp::BackUp(_) => "backup",
+            NemesisOp::Restart(_) => "restart",
+            NemesisOp::Resume(_) => "resume",
+            NemesisOp::Heal(_) => "heal",
+            NemesisOp::Join(..) => "join",
+            NemesisOp::Trap(_) => "trap",
+            NemesisOp::Clear => "clear",
+            NemesisOp::Leave { force: true, .. } => "forced removal",
+            NemesisOp::Leave { .. } => "removal",
+            NemesisOp::Repair => "repair",
+            NemesisOp::Together(_) => "commands at once",
+        }
+    }
+
+    /// Returns the admin command that it stands for, if it may be one of [several](NemesisOp::Together).
+    pub(super) fn command(&self) -> Option<AdminCommand> {
+        Some(match self {
+            NemesisOp::Join(node, weight) => AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None },
+            NemesisOp::Leave { node, force: false } => {
+                AdminCommand::RemoveNodes { labels: vec![node.clone()], force: false }
+            }
+            NemesisOp::Repair => AdminCommand::Repair,
+            NemesisOp::Clear => AdminCommand::ClearData,
+            _ => return None,
+        })
+    }
+
+    /// Applies it to a cluster.
+    pub(super) fn apply(&self, cluster: &mut Cluster) -> Result<(), Error> {
+        match self {
+            NemesisOp::Fault(Fault::Partition { sides, is_one_way }) => _ = cluster.partition(sides, *is_one_way)?,
+            NemesisOp::Fault(Fault::Drop { percent }) => _ = cluster.drop_messages(*percent),
+            NemesisOp::Fault(Fault::Duplicate { percent }) => _ = cluster.duplicate_messages(*percent),
+            NemesisOp::Fault(Fault::Latency(latency)) => _ = cluster.set_latency(latency.clone()),
+            NemesisOp::Fault(Fault::Slow { node, factor }) => _ = cluster.slow(node, *factor)?,
+            NemesisOp::Fault(Fault::Skew { node, us }) => _ = cluster.skew(node, *us)?,
+            NemesisOp::Fault(Fault::Pause { node }) => _ = cluster.pause(node)?,
+            NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss }) => {
+                _ = cluster.kill_at(node, *at, *power_loss)?
+            }
+            NemesisOp::Fault(Fault::Disk { node, fault }) => _ = cluster.set_disk(node, *fault)?,
+            NemesisOp::SkewAll(us) => cluster.skew_all(*us),
+            NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
+            NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
+            NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
+            // With an older topology the node would act on that until it meets a witness, which no contract covers.
+            NemesisOp::Damage { node, damage: DiskCorruption::Backup } if !cluster.has_current_backup(node) => {
+                cluster.kill(node)?
+            }
+            NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
+            NemesisOp::BackUp(node) => cluster.back_up(node)?,
+            NemesisOp::Restart(node) => _ = cluster.restart(node)?,
+            NemesisOp::Resume(node) => _ = cluster.resume(node)?,
+            NemesisOp::Heal(scope) => _ = cluster.heal(*scope),
+            NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
+            NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
+            NemesisOp::Clear => cluster.start_clear_data()?,
+            NemesisOp::Leave { node, force } => cluster.start_remove_node(node, *force)?,
+            NemesisOp::Repair => _ = cluster.repair()?,
+            NemesisOp::Together(_) => unreachable!("the run starts these, because it has to poll them"),
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for NemesisOp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NemesisOp::Fault(fault) => write!(f, "{fault}"),
+            NemesisOp::SkewAll(us) => write!(f, "skew every node {us:+}us"),
+            NemesisOp::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
+            NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
+            NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),
+            NemesisOp::Damage { node, damage } => match damage {
+                DiskCorruption::Rot => write!(f, "kill {node} --power-loss, and flip a bit in its log"),
+                DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
+                DiskCorruption::Backup => write!(f, "kill {node}, and restore its backup unless its ring has changed"),
+            },
+            NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
+            NemesisOp::Restart(node) => write!(f, "restart {node}"),
+            NemesisOp::Resume(node) => write!(f, "resume {node}"),
+            NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),
+            NemesisOp::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
+            NemesisOp::Trap(trap) => write!(f, "{trap}"),
+            NemesisOp::Clear => write!(f, "clear --data"),
+            NemesisOp::Leave { node, force: true } => write!(f, "removenode {node} --force"),
+            NemesisOp::Leave { node, .. } => write!(f, "removenode {node}"),
+            NemesisOp::Repair => write!(f, "repair"),
+            NemesisOp::Together(ops) => {
+                write!(f, "at once: {}", ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
+impl fmt::Display for PlanStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PlanStep::Request(PlanRequest { key, level, via, op }) => {
+                match *op {
+                    PlanOp::Put(value, None) => write!(f, "put {key} {}", value_of(value)),
+                    PlanOp::Put(value, Some(ttl)) => {
+                        write!(f, "put {key} {} --ttl {}ms", value_of(value), ttl.0 / 1_000)
+                    }
+                    PlanOp::Get => write!(f, "get {key}"),
+                    PlanOp::Delete => write!(f, "del {key}"),
+                }?;
+                write!(f, " --consistency {}", level.name())?;
+                via.iter().try_for_each(|node| write!(f, " --via {node}"))
+            }
+            PlanStep::Advance(time) => write!(f, "advance {}us", time.0),
+            PlanStep::Nemesis(op) => write!(f, "{op}"),
+            PlanStep::Check => write!(f, "check"),
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The run of one seed: its plan is played on a cluster, then the faults end, and the cluster has to recover.
+
+mod damage;
+mod healing;
+mod operators;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::panic::{self, AssertUnwindSafe};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::clients::PlanClients;
+use super::plan::{NemesisOp, PlanStep, SeedPlan};
+use crate::api::recording::RecordedEvent;
+use crate::api::{Error, Fault, TracedMessage};
+use crate::cluster::{AdminJob, Backing, Cluster, Probe, Trap, TrapEffect};
+use crate::storage::disk::{Disk, MemoryDisk};
+use crate::storage::log::SyncPolicy;
+use crate::types::Time;
+
+/// The result of a run.
+#[derive(Clone, Debug, Default)]
+pub struct SeedOutcome {
+    /// The number of answers to clients by error code, and under `ok` the successes.
+    pub answers: BTreeMap<&'static str, u64>,
+    /// The number of injected faults by name, including messages lost, duplicated and damaged.
+    pub faults: BTreeMap<&'static str, u64>,
+    /// The number of steps that ended or repaired faults, by name.
+    pub mended: BTreeMap<&'static str, u64>,
+    /// The number of hits of each probe.
+    pub probes: BTreeMap<Probe, u64>,
+    /// The number of messages between nodes.
+    pub messages: u64,
+    /// The number of things on which invariants were checked.
+    pub checks: u64,
+    /// The virtual time at the end.
+    pub took: Time,
+    /// True if it ended without a leader: most voters had lost their votes, and could not be removed.
+    pub is_stranded: bool,
+    /// The hash of all events.
+    pub hash: u64,
+    /// The time of each step of the plan that was taken.
+    pub step_times: Vec<Time>,
+    /// The steps of the healing, each with its time.
+    pub healing: Vec<(Time, String)>,
+    /// The violation that ended the run.
+    pub violation: Option<Violation>,
+    /// The key that the violation names, and the messages about it that are still in the [trace](play_with_trace).
+    pub messages_about: Option<(String, Vec<TracedMessage>)>,
+}
+
+/// A violation of an invariant.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Violation {
+    /// A sentence that begins with the invariant's name.
+    pub what: String,
+    /// The virtual time.
+    pub at: Time,
+    /// The number of steps of the plan that were taken before it was found.
+    pub steps: usize,
+}
+
+impl Violation {
+    /// Returns the invariant's name.
+    pub fn invariant(&self) -> &str {
+        self.what.split_whitespace().next().unwrap_or_default()
+    }
+
+    /// Returns the first of `keys` that the sentence names.
+    pub(super) fn key<'a>(&self, keys: impl IntoIterator<Item = &'a String>) -> Option<&'a String> {
+        keys.into_iter().find(|key| self.what.split(|c: char| !c.is_alphanumeric()).any(|word| word == *key))
+    }
+}
+
+/// Plays a plan to its end, or to the first violation. A panic counts as a violation.
+pub fn play(plan: &SeedPlan) -> SeedOutcome {
+    play_prepared(plan, Cluster::keep_only_counts)
+}
+
+/// Plays a plan like [`play`], but keeps a trace for [`SeedOutcome::messages_about`]. That is slower.
+pub fn play_with_trace(plan: &SeedPlan) -> SeedOutcome {
+    play_prepared(plan, |_| {})
+}
+
+fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
+    let played = panic::catch_unwind(|| {
+        let mut run = SeedRun::new(plan)?;
+        prepare(&mut run.cluster);
+        run.outcome.violation = run.play();
+        Ok::<_, Error>(run.into_outcome())
+    });
+    let (what, steps) = match played {
+        Ok(Ok(outcome)) => return outcome,
+        Ok(Err(error)) => (format!("MOVE-4 the cluster does not start: {error}"), 0),
+        Err(panic) => (panic_text(&*panic), plan.steps.len()),
+    };
+    SeedOutcome { violation: Some(Violation { what, at: Time(0), steps }), ..SeedOutcome::default() }
+}
+
+/// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
+pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
+    let mut run = SeedRun::new(plan).ok()?;
+    run.cluster.start_recording();
+    let (text, ok) = run.play().map_or(("every invariant holds".to_owned(), true), |violation| (violation.what, false));
+    run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
+    Some(run.cluster)
+}
+
+fn panic_text(panic: &dyn Any) -> String {
+    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+    format!("PANIC {}", text.unwrap_or("(no message)"))
+}
+
+struct SeedRun<'a> {
+    plan: &'a SeedPlan,
+    cluster: Cluster,
+    /// The files of all nodes.
+    disk: Arc<dyn Disk>,
+    clients: PlanClients,
+    /// The admin commands that were given together and have no result yet.
+    jobs: Vec<(NemesisOp, AdminJob)>,
+    /// The outcome so far.
+    outcome: SeedOutcome,
+    /// While this is set, a command does not wait for a leader or for a ring change.
+    interrupt: Arc<AtomicBool>,
+}
+
+/// A violation that ends a run early.
+enum EarlyEnd {
+    /// It was found just now.
+    Violation(String),
+    /// It happened at this earlier time.
+    ViolationAt(Time, String),
+}
+
+type RunResult<T = ()> = Result<T, EarlyEnd>;
+
+fn violation<T>(what: String) -> RunResult<T> {
+    Err(EarlyEnd::Violation(what))
+}
+
+impl<'a> SeedRun<'a> {
+    fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
+        let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+        let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
+        let interrupt = Arc::new(AtomicBool::new(false));
+        cluster.watch(true);
+        cluster.set_interrupt(Arc::clone(&interrupt));
+        let (clients, jobs, outcome) = Default::default();
+        Ok(SeedRun { plan, cluster, disk, clients, jobs, outcome, interrupt })
+    }
+
+    /// Plays the steps and the healing. Returns the first violation.
+    fn play(&mut self) -> Option<Violation> {
+        let played = panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
+        let (at, what) = match played.unwrap_or_else(|panic| violation(panic_text(&*panic))).err()? {
+            EarlyEnd::Violation(what) => (self.cluster.now(), what),
+            EarlyEnd::ViolationAt(at, what) => (at, what),
+        };
+        Some(Violation { what, at, steps: self.outcome.step_times.len() })
+    }
+
+    fn take_steps(&mut self) -> RunResult {
+        for step in &self.plan.steps {
+            self.outcome.step_times.push(self.cluster.now());
+            if !matches!(step, PlanStep::Advance(_)) {
+                self.cluster.narrate(|| RecordedEvent::Command { text: step.to_string() });
+            }
+            match step {
+                PlanStep::Request(request) => self.clients.start(&mut self.cluster, request),
+                PlanStep::Advance(time) => {
+                    self.cluster.advance(*time);
+                    self.collect()?;
+                }
+                PlanStep::Nemesis(op) => self.inject(op),
+                PlanStep::Check => self.check()?,
+            }
+        }
+        self.check()
+    }
+
+    /// Applies a step of the plan, and counts it.
+    fn inject(&mut self, op: &NemesisOp) {
+        // KV-5 is promised only without skew, and only for data that was neither cleared nor destroyed.
+        self.clients.is_history_over |= match op {
+            NemesisOp::Fault(Fault::Skew { .. })
+            | NemesisOp::SkewAll(_)
+            | NemesisOp::Damage { .. }
+            | NemesisOp::Clear => true,
+            NemesisOp::Kill { power_loss: true, .. }
+            | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
+            | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
+            | NemesisOp::Leave { force: true, .. } => self.plan.config.sync != SyncPolicy::Always,
+            NemesisOp::Together(ops) => ops.contains(&NemesisOp::Clear),
+            _ => false,
+        };
+        if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
+            self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
+        }
+        // A command that was only interrupted goes on by itself.
+        let has_begun = self.apply(op).map_or_else(|error| error.code() == "KV-E301", |()| true);
+        let mends = matches!(
+            op,
+            NemesisOp::Restart(_)
+                | NemesisOp::Resume(_)
+                | NemesisOp::Heal(_)
+                | NemesisOp::Repair
+                | NemesisOp::BackUp(_)
+        );
+        let counts = if mends { &mut self.outcome.mended } else { &mut self.outcome.faults };
+        *counts.entry(op.name()).or_default() += u64::from(has_begun);
+    }
+
+    /// Begins a fault or an admin command, and does not wait for its end.
+    fn apply(&mut self, op: &NemesisOp) -> Result<(), Error> {
+        if let NemesisOp::Together(ops) = op {
+            return self.start_jobs(ops);
+        }
+        self.interrupt.store(true, Ordering::Relaxed);
+        let result = op.apply(&mut self.cluster);
+        self.interrupt.store(false, Ordering::Relaxed);
+        result
+    }
+
+    /// Takes the answers that have arrived, and ends the run at the first violation seen.
+    fn collect(&mut self) -> RunResult {
+        let wrong_answer = self.poll_jobs().or(self.clients.collect(&mut self.cluster));
+        if let Some((at, what)) = self.cluster.first_violation() {
+            return Err(EarlyEnd::ViolationAt(*at, what.clone()));
+        }
+        wrong_answer.map_or(Ok(()), violation)
+    }
+
+    fn check(&mut self) -> RunResult {
+        self.collect()?;
+        let report = self.cluster.check();
+        self.outcome.checks += report.checked.iter().map(|(_, things)| things).sum::<u64>();
+        report.violations.into_iter().next().map_or(Ok(()), violation)
+    }
+
+    fn into_outcome(self) -> SeedOutcome {
+        let SeedRun { cluster, clients, mut outcome, .. } = self;
+        let key = outcome.violation.as_ref().and_then(|violation| violation.key(&clients.keys));
+        let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
+        let network = cluster.network();
+        let hits = [network.drop.hits, network.duplicate.hits, network.corrupt.hits];
+        outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
+        outcome.probes.extend(cluster.probes());
+        let (messages, took, hash) = (cluster.messages_sent(), cluster.now(), cluster.event_hash());
+        SeedOutcome { answers: clients.answers, messages, took, hash, messages_about, ..outcome }
+    }
+}

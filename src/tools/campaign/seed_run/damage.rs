@@ -1,0 +1,108 @@
+//! Damage in the logs of all nodes at once, placed so that a repair is possible (Alagappan et al., "Protocol-Aware Recovery for
+//! Consensus-Based Storage", 2018).
+//!
+//! Every key gets a last value, which reaches the replicas in different orders. A log loses everything from its flipped bit on, so each
+//! bit goes as far back as leaves one copy of every value. Then the directory is opened with `--recover prefix`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use super::healing::{POLL_INTERVAL, TIMEOUT};
+use super::{RunResult, SeedRun, violation};
+use crate::api::{Error, RequestOptions};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Probe};
+use crate::storage::disk::Disk;
+use crate::types::Level;
+
+impl SeedRun<'_> {
+    pub(super) fn damage_all_logs(&mut self) -> RunResult {
+        let keys = self.clients.keys.clone();
+        let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+        self.say("put every key --consistency all".to_owned());
+        self.on_every_key(&keys, &|cluster, key| cluster.start_put(key, &last_value(key), &everywhere))?;
+        // Damage differs from a torn tail only where a later record says that the place was synced.
+        let labels: Vec<String> = self.labels().collect();
+        let sealed = self.cluster.seal_logs().map_err(io::Error::other);
+        self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
+        let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
+        let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
+        let failure = |error| Some(format!("WAL-4 the nodes do not recover from their damaged logs: {error}"));
+        reopened.unwrap_or_else(failure).map_or(Ok(()), violation)?;
+        self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
+        Ok(())
+    }
+
+    /// Starts another cluster on the same files. Returns its first violation.
+    fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<String>, Error> {
+        let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
+        let deadline = cluster.now().plus(TIMEOUT);
+        while let Some(work) = cluster.unfinished_work(&[]) {
+            if cluster.now() > deadline {
+                return Ok(Some(format!("AV-2 {work}, long after restarting with damaged logs")));
+            }
+            cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
+        }
+        for key in keys {
+            let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
+            if found.as_deref() != Some(&last_value(key.as_bytes())) {
+                return Ok(Some(format!("KV-1 {key} has lost its last value, which one damaged log still had")));
+            }
+        }
+        Ok(cluster.check().violations.into_iter().next())
+    }
+}
+
+fn last_value(key: &[u8]) -> Vec<u8> {
+    [b"<last of ", key, b">"].concat()
+}
+
+/// A byte of a log: its file and offset.
+type LogByte = (String, usize);
+
+/// The log of one node.
+struct DamagedLog<'a> {
+    /// The last values before the damage, in the order of the log.
+    kept: Vec<(LogByte, &'a str)>,
+    damage: LogByte,
+}
+
+fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
+    let mut logs = labels.iter().map(|label| find_values(disk, label, keys)).collect::<io::Result<Vec<_>>>()?;
+    for index in (0..logs.len()).cycle().take(logs.len() * keys.len()) {
+        let last = logs[index].kept.last().map(|(_, key)| *key);
+        let copies = logs.iter().flat_map(|log| &log.kept).filter(|(_, key)| Some(*key) == last).count();
+        if let Some((byte, _)) = logs[index].kept.pop_if(|_| copies > 1) {
+            logs[index].damage = byte;
+        }
+    }
+    for (name, offset) in logs.into_iter().map(|log| log.damage) {
+        let (mut bytes, file) = (read(disk, &name)?, disk.open(&name)?);
+        bytes[offset] ^= 1;
+        file.truncate(offset as u64)?;
+        file.append(&bytes[offset..])?;
+        file.sync()?;
+    }
+    Ok(())
+}
+
+/// Searches the files of a node for the last values, without the help of the log's own code. The damage is in its last byte.
+fn find_values<'a>(disk: &dyn Disk, label: &str, keys: &'a BTreeSet<String>) -> io::Result<DamagedLog<'a>> {
+    let mut log = DamagedLog { kept: Vec::new(), damage: LogByte::default() };
+    for name in disk.list(label)?.iter().filter(|name| name.ends_with(".wal")).map(|name| format!("{label}/{name}")) {
+        let bytes = read(disk, &name)?;
+        for offset in (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"<last")) {
+            let key = keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes())));
+            log.kept.extend(key.map(|key| ((name.clone(), offset), key.as_str())));
+        }
+        log.damage = (name, bytes.len() - 1);
+    }
+    Ok(log)
+}
+
+fn read(disk: &dyn Disk, name: &str) -> io::Result<Vec<u8>> {
+    let file = disk.open(name)?;
+    let mut bytes = vec![0; file.size()? as usize];
+    file.read_at(0, &mut bytes).map(|()| bytes)
+}

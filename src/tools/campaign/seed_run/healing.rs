@@ -1,0 +1,268 @@
+//! The end of a run: the faults stop, and the cluster has to recover without help (AV-2).
+//!
+//! In some runs only a quorum is healed first, and has to work while the other nodes stay out, as in TigerBeetle's liveness
+//! mode.
+
+use std::collections::BTreeSet;
+
+use super::{EarlyEnd, RunResult, SeedRun, violation};
+use crate::api::recording::RecordedEvent;
+use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
+use crate::cluster::{Cluster, OperationId, Probe};
+use crate::command::render::counted;
+use crate::tools::campaign::plan::{NemesisOp, Outage};
+use crate::types::{Level, Time};
+
+impl SeedRun<'_> {
+    pub(super) fn heal(&mut self) -> RunResult {
+        let text = "Now the faults end, and the cluster must recover.";
+        self.cluster.narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
+        self.cluster.end_campaign_faults();
+        self.operate(NemesisOp::Heal(HealScope::All));
+        self.wait_until(Time::SECOND, |run| !run.cluster.is_trap_pending())?;
+        self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
+        if let Some((op, _)) = self.jobs.first() {
+            return violation(format!("MOVE-5 '{op}' has neither a result nor an error"));
+        }
+        let mut absent = self.choose_absent();
+        let mut damaged = self.restart_all_but(&absent);
+        if !damaged.is_empty() || !self.cluster.has_quorum_without(&absent) {
+            absent.clear();
+            damaged = self.restart_all_but(&absent);
+        }
+        if damaged.len() == self.labels().count() {
+            // The only node takes its damaged file for a foreign one. Refusing is all that it can do.
+            return self.check();
+        }
+        if self.cluster.change_needs_any_of(&damaged) {
+            // This is outside the promise: such a node cannot be removed before the change has ended.
+            self.outcome.is_stranded = true;
+            return self.check();
+        }
+        if let Some(outage) = self.plan.outage.filter(|_| !absent.is_empty()) {
+            self.go_on_without(&absent, outage)?;
+        }
+        self.remove_or_fail(&damaged)?;
+        self.remove_voters_without_votes()?;
+        if self.outcome.is_stranded {
+            return self.check().and_then(|()| self.check_history());
+        }
+        self.await_background_work(&[])?;
+        self.check_history()?;
+        self.check_repair_is_idle()?;
+        self.say("addnode last".to_owned());
+        let joined = self.cluster.add_node("last", 1.0);
+        joined.or_else(|error| violation(format!("MOVE-4 no node can join after healing: {error}")))?;
+        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.is_agreed())?;
+        self.check()?;
+        // One level for each number of replicas that a level can ask for.
+        let (copies, levels) = (self.copies(), [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three]);
+        let levels = (1..=copies).filter_map(|need| levels.into_iter().find(|level| level.need(copies) == need));
+        self.use_keys(&self.clients.keys.clone(), levels, true)?;
+        if self.plan.damages_all { self.damage_all_logs() } else { Ok(()) }
+    }
+
+    /// Notes a step of the healing.
+    pub(super) fn say(&mut self, text: String) {
+        self.cluster.narrate(|| RecordedEvent::Command { text: text.clone() });
+        self.outcome.healing.push((self.cluster.now(), text));
+    }
+
+    /// Notes and applies an operation. Returns its error, which most callers leave to later checks.
+    fn operate(&mut self, op: NemesisOp) -> Option<Error> {
+        self.say(op.to_string());
+        self.apply(&op).err()
+    }
+
+    fn check_history(&self) -> RunResult {
+        self.clients.check_history().map_or(Ok(()), |(at, what)| Err(EarlyEnd::ViolationAt(at, what)))
+    }
+
+    pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {
+        self.cluster.nodes().into_iter().map(|node| node.id)
+    }
+
+    fn copies(&self) -> usize {
+        usize::from(self.plan.config.copies).min(self.labels().count())
+    }
+
+    /// Chooses as many nodes as a quorum can do without: first those that are down and the leader, then any.
+    fn choose_absent(&self) -> Vec<String> {
+        let Some(outage) = self.plan.outage else { return Vec::new() };
+        let (mut nodes, leader) = (self.cluster.nodes(), self.cluster.leader().leader);
+        let is_dead = |node: &NodeReport| outage == Outage::Dead && node.state == "down";
+        nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
+        nodes.into_iter().take(self.copies().saturating_sub(1) / 2).map(|node| node.id).collect()
+    }
+
+    /// Restarts the nodes that are down or whose logs have failed. Returns those that refuse a damaged log.
+    fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
+        let nodes = self.cluster.nodes().into_iter().filter(|node| !absent.contains(&node.id));
+        let stopped = nodes.filter(|node| matches!(node.state, "down" | "stopped" | "read-only")).map(|node| node.id);
+        let is_damage = |error| matches!(error, Error::Storage(error) if error.is_damage());
+        stopped.filter(|node| self.operate(NemesisOp::Restart(node.clone())).is_some_and(is_damage)).collect()
+    }
+
+    /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
+    fn go_on_without(&mut self, absent: &[String], outage: Outage) -> RunResult {
+        let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
+        self.say(format!("the other nodes must now continue without {}", absent.join(" and ")));
+        let one_way = |from, to| NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
+        match outage {
+            Outage::Dead => self.kill_all(absent),
+            Outage::Deaf => _ = self.operate(one_way(others, absent.to_vec())),
+            Outage::Mute => _ = self.operate(one_way(absent.to_vec(), others)),
+        }
+        self.await_background_work(absent)?;
+        self.kill_all(absent);
+        self.operate(NemesisOp::Heal(HealScope::Network));
+        self.check()?;
+        // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
+        let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
+        // The other half of the keys keeps its values for the removal.
+        self.use_keys(&self.clients.keys.iter().step_by(2).cloned().collect(), [Level::Quorum], can_read)?;
+        self.outcome.probes.insert(Probe::QuorumAlone, 1);
+        self.remove_or_fail(absent)
+    }
+
+    fn kill_all(&mut self, labels: &[String]) {
+        for node in self.cluster.nodes().into_iter().filter(|node| labels.contains(&node.id) && node.state != "down") {
+            self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
+        }
+    }
+
+    /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
+    fn remove_voters_without_votes(&mut self) -> RunResult {
+        if self.outcome.faults.contains_key(DiskCorruption::Backup.name()) {
+            // A node that runs on a backup loses its vote only when another node has noticed that.
+            self.wait_until(NOTICE_TIME, |_| false)?;
+        }
+        if self.cluster.leader().lost_votes.is_empty() {
+            return Ok(());
+        }
+        self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && run.cluster.is_at_rest())?;
+        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.leader() else { return Ok(()) };
+        self.kill_all(&voters);
+        if self.labels().count() == 1 {
+            // A node that is alone votes again once it is started.
+            voters.into_iter().for_each(|node| _ = self.operate(NemesisOp::Restart(node)));
+        } else {
+            // This is outside the fault contract: only a restart of all nodes at once would give a leader again.
+            self.outcome.is_stranded = self.remove_by_force(&voters)?.is_some();
+        }
+        Ok(())
+    }
+
+    fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
+        let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
+        violation(format!("MOVE-4 {} cannot be removed by force: {error}", dead.join(" ")))
+    }
+
+    /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
+    fn remove_by_force(&mut self, dead: &[String]) -> RunResult<Option<Error>> {
+        let deadline = self.cluster.now().plus(TIMEOUT);
+        loop {
+            let left: Vec<String> = self.labels().filter(|label| dead.contains(label)).collect();
+            if left.is_empty() {
+                return Ok(None);
+            }
+            self.say(format!("removenode {} --force", left.join(" ")));
+            match self.cluster.remove_nodes(&left, true) {
+                // The leader has to hear first from nodes that were just started.
+                Err(_) if self.cluster.now() < deadline => self.wait_until(Time::SECOND, |_| false)?,
+                removed => return Ok(removed.err()),
+            }
+        }
+    }
+
+    /// AV-2: checks that the nodes finish all their background work by themselves.
+    fn await_background_work(&mut self, absent: &[String]) -> RunResult {
+        self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
+        // One repair may have begun just too early, so there must be time for two.
+        let timeout = TIMEOUT.plus(Time(2 * self.plan.config.agents.repair_every.0));
+        self.wait_until(timeout, |run| run.clients.open.is_empty() && run.cluster.unfinished_work(absent).is_none())?;
+        let Some(work) = self.cluster.unfinished_work(absent) else { return Ok(()) };
+        violation(format!("AV-2 {work}, {} s after healing", timeout.0 / Time::SECOND.0))
+    }
+
+    /// REP-2: checks that a repair of equal replicas finds nothing.
+    fn check_repair_is_idle(&mut self) -> RunResult {
+        self.say(NemesisOp::Repair.to_string());
+        let wrong = match self.cluster.repair() {
+            Ok(report) if !report.left_out.is_empty() => format!("{} did not answer", report.left_out.join(" ")),
+            Ok(report) if report.pairs.is_empty() && report.compared.dropped == 0 => return Ok(()),
+            Ok(_) => "it found differences".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        violation(format!("REP-2 a repair should have had nothing to do: {wrong}"))
+    }
+
+    /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
+    fn use_keys(&mut self, keys: &KeySet, levels: impl IntoIterator<Item = Level>, can_read: bool) -> RunResult {
+        // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
+        let ahead = self.cluster.newest_version().time.since(self.cluster.now());
+        self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
+        let (copies, verbs) = (self.copies(), if can_read { "put, get and del" } else { "put" });
+        for level in levels {
+            self.say(format!("{verbs} {} --consistency {}", counted(keys.len() as u64, "key"), level.name()));
+            let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
+            // One level tries the empty value.
+            let value = if level == Level::All { "" } else { level.name() }.as_bytes();
+            let is_majority = 2 * level.need(copies) > copies;
+            self.on_every_key(keys, &|cluster, key| cluster.start_put(key, value, &options))?;
+            if can_read {
+                self.read_back(keys, &options, |found| !is_majority || found == Some(value))?;
+                self.on_every_key(keys, &|cluster, key| cluster.start_delete(key, &options))?;
+            }
+            if can_read && level == Level::Quorum {
+                self.read_back(keys, &options, |found| found.is_none())?;
+            }
+        }
+        self.collect()
+    }
+
+    /// KV-3: reads each key, and checks that its value is `expected`.
+    fn read_back(
+        &mut self,
+        keys: &KeySet,
+        options: &RequestOptions,
+        expected: impl Fn(Option<&[u8]>) -> bool,
+    ) -> RunResult {
+        let answers = self.on_every_key(keys, &|cluster, key| cluster.start_get(key, options))?;
+        let is_right = |answer: &OpReport| matches!(answer, OpReport::Read(read) if expected(read.value.as_deref()));
+        let Some((key, _)) = keys.iter().zip(answers).find(|(_, answer)| !is_right(answer)) else { return Ok(()) };
+        violation(format!("KV-3 a read of {key} misses the write just before it"))
+    }
+
+    /// Starts an operation on each key at once, and waits for the answers. All must succeed.
+    pub(super) fn on_every_key(&mut self, keys: &KeySet, start: StartOperation<'_>) -> RunResult<Vec<OpReport>> {
+        let started: Vec<_> = keys.iter().map(|key| (key, start(&mut self.cluster, key.as_bytes()))).collect();
+        let answers = started.into_iter().map(|(key, started)| {
+            let answer = started.and_then(|operation| self.cluster.wait(operation));
+            answer.or_else(|error| violation(format!("AV-1 an operation on {key} fails after healing: {error}")))
+        });
+        answers.collect()
+    }
+
+    /// Lets time pass until the run `is_ready`, at most for the `timeout`.
+    fn wait_until(&mut self, timeout: Time, is_ready: impl Fn(&Self) -> bool) -> RunResult {
+        let deadline = self.cluster.now().plus(timeout);
+        while self.cluster.now() < deadline && !is_ready(self) {
+            self.cluster.advance_part(self.cluster.now().plus(POLL_INTERVAL));
+            self.collect()?;
+        }
+        Ok(())
+    }
+}
+
+type KeySet = BTreeSet<String>;
+type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId, Error>;
+
+/// Within this time views agree (MEM-4), a leader is elected, and a ring change that was held up ends.
+pub(super) const TIMEOUT: Time = Time(20_000_000);
+/// Long enough for nodes that have just started to hear from each other.
+const NOTICE_TIME: Time = Time(3_000_000);
+/// The time between two looks at a condition that is awaited.
+pub(super) const POLL_INTERVAL: Time = Time(200_000);
+/// More than any clock error of a plan, except those of hours.
+const SMALL_SKEW: Time = Time(6_000_000);

@@ -1,0 +1,41 @@
+//! Admin commands that overlap, as those of several clients of `kvsim serve` do. Each must get its own result (MOVE-5).
+
+use super::SeedRun;
+use crate::api::{AdminResult, Error};
+use crate::tools::campaign::plan::NemesisOp;
+
+impl SeedRun<'_> {
+    /// Starts all commands before any of them reaches the leader. Returns the last error if none has started.
+    pub(super) fn start_jobs(&mut self, ops: &[NemesisOp]) -> Result<(), Error> {
+        let (before, mut refused) = (self.jobs.len(), Ok(()));
+        for (op, command) in ops.iter().filter_map(|op| Some((op, op.command()?))) {
+            match self.cluster.start_admin(command) {
+                Ok(job) => self.jobs.push((op.clone(), job)),
+                Err(error) => refused = Err(error),
+            }
+        }
+        if self.jobs.len() > before { Ok(()) } else { refused }
+    }
+
+    /// Advances the jobs. Returns a violation if one ends with the result of another command.
+    pub(super) fn poll_jobs(&mut self) -> Option<String> {
+        let mut wrong = None;
+        self.jobs.retain_mut(|(op, job)| {
+            let Some(result) = self.cluster.poll_admin(job) else { return true };
+            if result.is_ok_and(|result| !is_result_of(op, &result)) {
+                wrong = Some(format!("MOVE-5 '{op}' ends with the result of another command"));
+            }
+            false
+        });
+        wrong
+    }
+}
+
+fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
+    match (op, result) {
+        (NemesisOp::Join(node, _), AdminResult::Added(report))
+        | (NemesisOp::Leave { node, .. }, AdminResult::Removed(report)) => report.nodes == [node.as_str()],
+        (NemesisOp::Repair, AdminResult::Repaired(_)) | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,304 @@
+use super::plan::{NemesisOp, PlanStep, SeedPlan};
+use super::profile::Profile;
+use super::*;
+use crate::api::{DiskCorruption, MessageEnd, TracedMessage};
+use crate::cluster::{ClusterConfig, Probe};
+use crate::storage::log::SyncPolicy;
+use crate::types::{Level, Time};
+
+const PROFILES: [Profile; 6] =
+    [Profile::Default, Profile::Network, Profile::Disk, Profile::Membership, Profile::Skew, Profile::BeyondBudget];
+
+fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> CampaignConfig {
+    let flags = CampaignFlags {
+        seeds: Some(seeds),
+        duration: None,
+        minutes: None,
+        gate: None,
+        profile,
+        ops,
+        threads: Some(threads),
+    };
+    CampaignConfig::new(&flags, None, None, true)
+}
+
+fn summary(settings: &CampaignConfig) -> (CampaignStatus, serde_json::Value, String) {
+    let (mut results, mut asides) = (Vec::new(), Vec::new());
+    let ending = run(settings, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+    (ending, serde_json::from_slice(&results).unwrap(), String::from_utf8(asides).unwrap())
+}
+
+#[test]
+fn a_seed_has_one_plan() {
+    let draw = |seed| SeedPlan::draw(seed, Profile::Default, None, 300);
+    assert_eq!(format!("{:?}", draw(7)), format!("{:?}", draw(7)));
+    assert_ne!(draw(7).steps, draw(8).steps);
+    assert_eq!(draw(7).ops(), 300);
+    assert_eq!(SeedPlan::draw(7, Profile::Default, Some(9), 300).config.nodes, 9);
+}
+
+#[test]
+fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
+    let names = |profile, seeds: std::ops::Range<u64>| {
+        let plans = seeds.map(|seed| SeedPlan::draw(seed, profile, None, 400));
+        let steps = plans.flat_map(|plan| plan.steps);
+        let of = |step| if let PlanStep::Nemesis(disturbance) = step { Some(disturbance.name()) } else { None };
+        steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
+    };
+    let all = names(Profile::Default, 1..200);
+    assert_eq!(all.len(), 30, "{all:?}");
+    assert!(names(Profile::Default, 3..4).len() < all.len());
+    assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
+    assert!(names(Profile::Skew, 1..50).contains("skew"));
+}
+
+/// The seeds of each profile, in full: the clusters are judged at every event, and are where it is dangerous.
+#[test]
+fn nothing_is_found_under_any_profile() {
+    let mut shares = String::new();
+    let mut met = std::collections::BTreeSet::new();
+    for profile in PROFILES {
+        let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
+        assert_eq!((ending, &summary["ok"]), (CampaignStatus::Clean, &true.into()), "{} {story}", profile.name());
+        assert_eq!((&summary["seeds"], &summary["ops"]), (&24.into(), &9_600.into()));
+        let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
+        assert!(faults > 240 && checks > 100_000, "{summary}");
+        assert!(summary["mended"]["heal"].as_u64() > Some(0) && summary["faults_by_kind"]["heal"].is_null());
+        let [ok, unknown] = ["ok", "KV-E202"].map(|code| summary["answers"][code].as_u64().unwrap_or(0) / 96);
+        shares +=
+            &format!("{}: {ok} % ok, {} % failed, {unknown} % indeterminate\n", profile.name(), 100 - ok - unknown);
+        met.extend(summary["probes"].as_object().unwrap().keys().cloned());
+    }
+    // A store that refused everything would violate few invariants. Find out why these change before you accept it.
+    insta::assert_snapshot!(shares, @"
+    default: 73 % ok, 17 % failed, 10 % indeterminate
+    network: 97 % ok, 1 % failed, 2 % indeterminate
+    disk: 60 % ok, 27 % failed, 13 % indeterminate
+    membership: 87 % ok, 3 % failed, 10 % indeterminate
+    skew: 95 % ok, 4 % failed, 1 % indeterminate
+    beyond-budget: 67 % ok, 26 % failed, 7 % indeterminate
+    ");
+    // A stale leader takes more seeds than there is time for here.
+    let wanted = Probe::ALL.into_iter().filter(|probe| *probe != Probe::StaleLeader).map(Probe::name);
+    let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
+    assert_eq!(unmet, [""; 0]);
+}
+
+/// DET-1, also for a campaign: how many threads play it, and in which order they end, changes nothing.
+#[test]
+fn the_hash_of_a_campaign_is_that_of_its_seeds() {
+    let hash = |seeds, threads| {
+        let (_, summary, _) = summary(&settings(seeds, Profile::Default, 60, threads));
+        summary["campaign_hash"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(hash((1, 13), 1), hash((1, 13), 5));
+    assert_ne!(hash((1, 13), 1), hash((2, 14), 1));
+}
+
+#[track_caller]
+fn assert_seed_is_clean(seed: u64, profile: Profile) {
+    let (status, _, _) = summary(&settings((seed, seed + 1), profile, 1_000, 1));
+    assert_eq!(status, CampaignStatus::Clean);
+}
+
+/// On a single node, repairs and clears follow each other so fast that they overtake all five versions of one put.
+#[test]
+fn put_may_fail_if_each_of_its_versions_is_overtaken() {
+    assert_seed_is_clean(5_038_213, Profile::Skew);
+}
+
+/// A clear overtakes a put. The clocks step back 49 ms before its deadline, so its new version has no time for a retry.
+#[test]
+fn overtaken_put_may_time_out() {
+    assert_seed_is_clean(6_098_393, Profile::Skew);
+}
+
+/// A node misses a floor from the future, and keeps values that the others have purged. The replicas are not equal yet.
+#[test]
+fn healing_waits_for_purged_values() {
+    assert_seed_is_clean(7_010_905, Profile::Default);
+}
+
+/// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
+#[test]
+fn cleared_copy_may_be_dropped() {
+    assert_seed_is_clean(8_017_936, Profile::Default);
+}
+
+/// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
+#[test]
+fn ten_seeds_have_the_hashes_they_ever_had() {
+    let hashes: Vec<String> = (1..=10)
+        .map(|seed| {
+            let profile = PROFILES[seed as usize % PROFILES.len()];
+            format!("{:016x}", seed_run::play(&SeedPlan::draw(seed, profile, None, 200)).hash)
+        })
+        .collect();
+    assert_eq!(hashes, PINNED);
+}
+
+const PINNED: [&str; 10] = [
+    "7fadcd482e2c169d",
+    "08c7aaaa1ad1abf3",
+    "d05b7cabd3af4e62",
+    "6f3d0a544b0f77ec",
+    "ce6c2ef75535072d",
+    "7594a4a1d4a82673",
+    "eec2d18694134a6a",
+    "95499f4b6e79a22f",
+    "db4151b27cea7304",
+    "1290922f30ec3b6f",
+];
+
+#[test]
+fn a_campaign_below_its_floor_has_failed() {
+    let flags = CampaignFlags {
+        seeds: None,
+        gate: Some(CoverageGate::Ci),
+        ops: 1,
+        duration: None,
+        minutes: None,
+        profile: Profile::Network,
+        threads: None,
+    };
+    let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
+    assert_eq!((ending, &summary["ok"], &summary["seeds"]), (CampaignStatus::BelowFloor, &false.into(), &2_000.into()));
+    assert_eq!(summary["below_floor"].as_array().unwrap().len(), 3, "{summary}");
+}
+
+#[test]
+fn a_campaign_that_is_stopped_says_how_far_it_came() {
+    let (mut results, mut asides) = (Vec::new(), Vec::new());
+    let settings = settings((1, 1_000_000), Profile::Default, 60, 2);
+    let ending = run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut results, &mut asides).unwrap();
+    let summary: serde_json::Value = serde_json::from_slice(&results).unwrap();
+    assert_eq!((ending, &summary["seeds"], &summary["ok"]), (CampaignStatus::Stopped, &0.into(), &false.into()));
+    assert_eq!(summary["stopped"], true);
+    let (mut told, settings) = (Vec::new(), CampaignConfig { json: false, ..settings });
+    run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut told, &mut asides).unwrap();
+    assert!(String::from_utf8(told).unwrap().contains("stopped: no violation so far"));
+}
+
+/// Nothing comes after the last number there is.
+#[test]
+fn the_last_seed_is_played_like_any_other() {
+    for threads in [1, 3] {
+        let (ending, summary, _) = summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
+        assert_eq!((ending, &summary["seeds"]), (CampaignStatus::Clean, &1.into()));
+        let flags = CampaignFlags {
+            seeds: None,
+            duration: None,
+            minutes: None,
+            gate: None,
+            profile: Profile::Network,
+            ops: 10,
+            threads: None,
+        };
+        let last =
+            CampaignConfig { threads: threads.into(), ..CampaignConfig::new(&flags, Some(u64::MAX), None, true) };
+        let (mut results, mut asides) = (Vec::new(), Vec::new());
+        run(&last, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+        assert_eq!(serde_json::from_slice::<serde_json::Value>(&results).unwrap()["seeds"], 1);
+    }
+}
+
+#[test]
+fn a_cluster_that_cannot_be_is_a_violation() {
+    let mut plan = SeedPlan::draw(1, Profile::Network, None, 10);
+    plan.config.copies = 0;
+    let outcome = seed_run::play(&plan);
+    assert!(outcome.violation.is_some(), "{outcome:?}");
+}
+
+/// Outside the contract, and told: who is to vote after a ring change forgets what it promised while it becomes a voter. At
+/// any other moment of the change another votes in its place, or it does when it is started alone.
+#[test]
+fn a_ring_change_that_waits_for_ever_is_no_violation() {
+    let stranded = |nodes| {
+        let played = (0..40).map(|moment| {
+            let steps = vec![
+                PlanStep::Advance(Time::SECOND),
+                PlanStep::Nemesis(NemesisOp::Leave { node: "node1".to_owned(), force: false }),
+                PlanStep::Advance(Time(moment * 1_000)),
+                PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
+            ];
+            let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
+            let config = ClusterConfig { vnodes: 8, copies: 3, recover_prefix: true, ..drawn.config };
+            seed_run::play(&SeedPlan { config, steps, ..drawn })
+        });
+        let outcomes: Vec<seed_run::SeedOutcome> = played.collect();
+        let found: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
+        assert!(found.is_empty(), "{found:?}");
+        outcomes.iter().filter(|outcome| outcome.is_stranded).count()
+    };
+    for nodes in [2, 3] {
+        let count = stranded(nodes);
+        assert!((1..20).contains(&count), "{nodes} nodes: {count}");
+    }
+}
+
+#[test]
+fn a_failing_seed_is_told_as_a_story() {
+    let plan = SeedPlan::draw(5, Profile::Network, Some(3), 30);
+    let ask = |wish| {
+        PlanStep::Request(plan::PlanRequest { key: "quorum1".to_owned(), level: Level::Quorum, via: None, op: wish })
+    };
+    let steps = vec![
+        ask(plan::PlanOp::Put(7, None)),
+        PlanStep::Advance(Time(1_500)),
+        PlanStep::Nemesis(plan::NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
+        ask(plan::PlanOp::Get),
+    ];
+    let config =
+        ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, ..plan.config.clone() };
+    let small = SeedPlan { config, steps, ..plan.clone() };
+    let mut outcome = seed_run::play(&small);
+    assert_eq!(outcome.violation, None);
+    let what = "KV-1 quorum1: acknowledged version 5.1.0 is gone".to_owned();
+    outcome.violation = Some(seed_run::Violation { what, at: outcome.healing[3].0, steps: 4 });
+    let message = TracedMessage {
+        sent: Time(10),
+        end: MessageEnd::Arrived(Time(900)),
+        from: "node1".to_owned(),
+        to: "node3".to_owned(),
+        what: "put",
+        version: None,
+    };
+    outcome.messages_about = Some(("quorum1".to_owned(), vec![message]));
+    let mut page = TextWriter::new(TextStyle::default());
+    let settings = settings((1, 9), Profile::Network, 30, 1);
+    report::failure(&mut page, TextStyle::default().width, &settings, [&plan, &small], &outcome);
+    insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
+    KV-1 quorum1: acknowledged version 5.1.0 is gone
+    shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
+
+            0 us  put quorum1 7... --consistency quorum
+          1.5 ms  kill node2 --power-loss
+          1.5 ms  get quorum1 --consistency quorum
+          1.5 ms  heal all
+          1.5 ms  the other nodes must now continue without node2
+          1.5 ms  wait for a leader, equal replicas, no hints and merged logs
+         1.001 s  heal network
+         1.001 s  put, get and del 1 key --consistency quorum
+         1.001 s  KV-1 quorum1: acknowledged version 5.1.0 is gone
+
+    the last messages about quorum1:
+
+                node1   node3
+       900 us      ├──────►│     put (sent 10 us)
+
+    to reproduce: kvsim simulate --seed 5 --profile network --ops 30
+    ");
+}
+
+#[test]
+fn a_violation_names_its_key() {
+    let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
+    let key = |what: &str| {
+        let violation = seed_run::Violation { what: what.to_owned(), at: Time(0), steps: 0 };
+        violation.key(&keys).cloned()
+    };
+    assert_eq!(key("KV-1 one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
+    assert_eq!(key("KV-5 \"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));
+    assert_eq!(key("MOVE-4 no node can join"), None);
+}
