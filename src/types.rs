@@ -375,7 +375,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_has_one_way_to_be_written() {
+    fn parse_integer_accepts_only_canonical_form() {
         for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
             assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
         }

@@ -1,4 +1,4 @@
-//! What must hold of any bytes, quickly and on a stable compiler: `tests/fuzz/README.md` tells how to look longer.
+//! Runs the fuzz targets briefly on a stable compiler. `tests/fuzz/README.md` describes longer runs.
 //!
 //! Bytes alone seldom make a command or a record. So most of what is judged here is made of parts that are right.
 
@@ -36,32 +36,32 @@ fn line() -> impl Strategy<Value = String> {
     vec((word, gap), 0..8).prop_map(|words| words.into_iter().flat_map(|(word, gap)| [word, gap.to_owned()]).collect())
 }
 
-/// Found by fuzzing: shown again without its quotes, the key was a flag.
+/// Found by fuzzing: the key was printed without its quotes and then parsed as a flag.
 #[test]
-fn a_quoted_dash_stays_a_key() {
+fn quoted_dash_stays_a_key() {
     grammar::judge(br#"get "-q" k"#);
     grammar::judge(br#"get "-q""#);
 }
 
-/// Found by counted inputs: the sides were repeated as they were typed, with what a terminal obeys.
+/// Found by counted inputs: the error repeated the sides as typed, including terminal control characters.
 #[test]
-fn sides_that_are_none_are_shown_escaped() {
+fn invalid_partition_sides_are_escaped() {
     grammar::judge(b"partition \"\\x1b[2J\"");
     grammar::judge("partition a\u{202e}b | c".as_bytes());
 }
 
-/// Found by fuzzing: all data is deleted while clients write, and some hear that they have written after it.
+/// Found by fuzzing: all data is cleared while clients write, and some writes are acknowledged after the clear.
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_clearing_between_a_write_and_its_answer() {
+fn clear_during_writes_passes_check() {
     #[rustfmt::skip]
     let bytes = [243, 212, 172, 218, 145, 148, 239, 57, 54, 222, 180, 57, 80, 167, 29, 148, 211, 22, 190, 52, 150, 97, 138, 14, 64, 167, 205, 164, 232, 50, 87, 219, 195, 18, 63, 5, 209, 202, 165, 46, 249, 103, 154, 22, 30, 155, 186, 30, 91, 19, 205, 56, 227, 161, 250, 181, 8, 214, 144, 57, 136, 182, 10, 24, 163, 180, 83, 155, 243, 33, 32, 28, 17, 66, 200, 251];
     scripts::judge(&bytes);
 }
 
-/// Found by fuzzing: a sealed segment that ends at the last number there is.
+/// Found by fuzzing: a segment with a valid checksum that ends at the largest sequence number.
 #[test]
-fn a_log_that_claims_every_number_is_refused() {
+fn log_at_max_sequence_is_handled() {
     let bytes = [b"V\x01".as_slice(), &[0xff; 27], b"\x07"].concat();
     log_records::judge(&bytes);
 }
@@ -70,17 +70,17 @@ proptest! {
     #![proptest_config(cases(8_000))]
 
     #[test]
-    fn a_line_is_refused_or_read_as_one_thing(line in line()) {
+    fn any_line_parses_consistently(line in line()) {
         grammar::judge(line.as_bytes());
     }
 
     #[test]
-    fn a_log_is_refused_or_opened_as_the_same(bytes in bytes(400)) {
+    fn any_log_is_refused_or_reopens_identically(bytes in bytes(400)) {
         log_records::judge(&bytes);
     }
 
     #[test]
-    fn a_message_is_refused_or_sound(bytes in bytes(120)) {
+    fn any_message_is_refused_or_valid(bytes in bytes(120)) {
         messages::judge(&bytes);
     }
 }
@@ -89,7 +89,7 @@ proptest! {
     #![proptest_config(cases(16))]
 
     #[test]
-    fn a_script_ends_and_leaves_nothing_for_check(bytes in bytes(120)) {
+    fn any_script_terminates_and_passes_check(bytes in bytes(120)) {
         scripts::judge(&bytes);
     }
 }

@@ -1,5 +1,5 @@
-//! No answer before its bytes reached the operating system: when a call of the embedded store returns, whoever opens
-//! the logs finds what it wrote, in as many of them as the write level says, although nothing was synced.
+//! Tests that the embedded store acknowledges a write only after its bytes have reached the operating system. When the
+//! call returns, the write is in as many logs as the write consistency level requires, even without a sync.
 //!
 //! The logs are read through files of the test's own. Bytes that wait in the process are not there; only what was
 //! written to the operating system is.
@@ -61,7 +61,7 @@ fn value(thread: u64, write: u64) -> String {
 }
 
 #[test]
-fn every_put_is_in_the_logs_of_its_quorum_when_it_returns() {
+fn put_is_logged_before_ack() {
     for (level, needed) in [(Level::Quorum, 2), (Level::All, 3), (Level::One, 1)] {
         let directory = tempfile::tempdir().unwrap();
         let store = store(directory.path(), level);
@@ -75,7 +75,7 @@ fn every_put_is_in_the_logs_of_its_quorum_when_it_returns() {
 }
 
 #[test]
-fn with_threads_that_share_writes_too() {
+fn concurrent_puts_are_logged_before_ack() {
     let directory = tempfile::tempdir().unwrap();
     let store = store(directory.path(), Level::Quorum);
     thread::scope(|scope| {
@@ -95,7 +95,7 @@ fn with_threads_that_share_writes_too() {
 }
 
 #[test]
-fn every_pair_of_a_batch_and_every_delete_is_there() {
+fn batches_and_deletes_are_logged_before_ack() {
     let directory = tempfile::tempdir().unwrap();
     let store = store(directory.path(), Level::Quorum);
     let mut logs = Logs::default();

@@ -1,5 +1,5 @@
-//! `kvsim benchmark` as a user runs it: what it prints, in which form, what it leaves behind, how it exits. No figure
-//! is judged: they are the machine's.
+//! Tests for the output, exit codes and cleanup of `kvsim benchmark`. The measured figures depend on the machine and
+//! are not checked.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -32,7 +32,7 @@ fn assert_left_nothing(folder: &Path) {
 }
 
 #[test]
-fn json_has_the_promised_fields_of_all_seven() {
+fn json_has_all_workloads_and_fields() {
     let folder = tempfile::tempdir().unwrap();
     let output = small(folder.path(), "--all --format json");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
@@ -73,7 +73,7 @@ fn figure(value: &Value) -> f64 {
 }
 
 #[test]
-fn csv_has_a_head_and_a_line_a_result() {
+fn csv_has_header_and_row_per_result() {
     let folder = tempfile::tempdir().unwrap();
     let output = small(folder.path(), "read write --threads 1 --format csv");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
@@ -88,7 +88,7 @@ fn csv_has_a_head_and_a_line_a_result() {
 }
 
 #[test]
-fn text_is_one_table_with_its_assumptions() {
+fn text_shows_table_and_settings() {
     let folder = tempfile::tempdir().unwrap();
     let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-bytes 30";
     let output = small(folder.path(), flags);
@@ -111,7 +111,7 @@ fn text_is_one_table_with_its_assumptions() {
 }
 
 #[test]
-fn notes_describe_only_the_rows_that_ran() {
+fn notes_match_selected_workloads() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, present, absent) in [
         ("write --sync always", "--sync always: a put is flushed to disk", "virtual"),
@@ -124,7 +124,7 @@ fn notes_describe_only_the_rows_that_ran() {
 }
 
 #[test]
-fn wrong_arguments_exit_with_2_and_make_nothing() {
+fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
     for arguments in [
         "writes",
@@ -166,7 +166,7 @@ fn wrong_arguments_exit_with_2_and_make_nothing() {
 
 #[test]
 #[cfg(unix)]
-fn without_a_place_for_its_files_it_exits_with_1() {
+fn missing_tmpdir_exits_1() {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("missing");
     let run = |flags: &[&str]| {

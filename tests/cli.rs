@@ -1,4 +1,4 @@
-//! The program, run as a user runs it.
+//! Helpers that run the `kvsim` binary and parse its output.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]

@@ -1,4 +1,4 @@
-//! `compare` and its like, as commands of the program and of the prompt.
+//! The analysis commands (`compare`, `balance`, `plan`, `durability`, `validate`), as subcommands and at the prompt.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -18,7 +18,7 @@ fn program(line: &str, folder: &Path) -> Output {
 }
 
 #[test]
-fn the_example_in_each_help_runs_and_has_a_picture() {
+fn help_examples_run_and_plot() {
     let folder = tempfile::tempdir().expect("a directory");
     for name in ["compare", "balance", "plan", "durability", "validate"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
@@ -32,7 +32,7 @@ fn the_example_in_each_help_runs_and_has_a_picture() {
 }
 
 #[test]
-fn a_file_of_measured_times_gives_the_documented_json() {
+fn latency_file_gives_documented_json() {
     let folder = tempfile::tempdir().expect("a directory");
     fs::write(folder.path().join("times.txt"), "1\n1\n1\n9\n").expect("a file");
     let output =
@@ -46,8 +46,9 @@ fn a_file_of_measured_times_gives_the_documented_json() {
     assert_eq!(answer["command"], "compare");
 }
 
+/// It does not change the session.
 #[test]
-fn the_prompt_takes_its_settings_from_the_session_and_changes_nothing() {
+fn compare_uses_session_settings() {
     let (answers, _) = json("latency exp:2; clock; compare --trials 2k; clock", &["--nodes", "2", "--seed", "9"]);
     let alone = program("compare --latency exp:2 --replicas 2 --seed 9 --trials 2k --format json", Path::new("."));
     assert_eq!(answers[2]["rows"], objects(&alone.stdout)[0]["rows"]);
@@ -55,7 +56,7 @@ fn the_prompt_takes_its_settings_from_the_session_and_changes_nothing() {
 }
 
 #[test]
-fn wrong_arguments_exit_with_two() {
+fn wrong_arguments_exit_with_2() {
     for line in
         ["compare --trials x", "compare --nodes 3", "--bail balance", "validate --format csv", "-c count compare"]
     {
@@ -75,8 +76,9 @@ fn missing_latency_file_is_one_error() {
     }
 }
 
+/// The plan for a dead node reports the data that has no live copy.
 #[test]
-fn plan_takes_several_nodes_and_names_data_without_a_live_copy() {
+fn plan_handles_several_and_dead_nodes() {
     let several = program("plan removenode node1 node2 --data 2T --bandwidth 10Gbps --format json", Path::new("."));
     let answer = objects(&several.stdout).remove(0);
     assert_eq!((answer["ids"][1].as_str(), answer["bytes_per_second"].as_u64()), (Some("node2"), Some(1_250_000_000)));
@@ -85,7 +87,7 @@ fn plan_takes_several_nodes_and_names_data_without_a_live_copy() {
 }
 
 #[test]
-fn no_answer_is_saved_into_a_data_directory() {
+fn save_into_data_directory_is_rejected() {
     let folder = tempfile::tempdir().expect("a directory");
     assert!(program("--data-dir data -c count", folder.path()).status.success());
     assert!(

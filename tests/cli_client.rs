@@ -1,4 +1,4 @@
-//! `kvsim client` on real processes: whom it asks, what it says of nodes that do not answer, and every command in JSON.
+//! `kvsim client` against real node processes: routing, unreachable nodes, and JSON output.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -88,7 +88,7 @@ impl Talk {
 }
 
 #[test]
-fn a_key_is_put_to_its_primary_and_read_from_there() {
+fn requests_are_routed_to_primary() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "username", &[]);
@@ -119,8 +119,9 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
     assert_eq!(primary(&nodes[2..], "username", &[]), node);
 }
 
+/// The time is `took_us` by the wall clock, not `virtual_us`.
 #[test]
-fn json_has_the_fields_of_the_prompt_by_the_wall_clock() {
+fn json_matches_prompt_fields() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "apple", &[]);
@@ -146,7 +147,7 @@ fn json_has_the_fields_of_the_prompt_by_the_wall_clock() {
 }
 
 #[test]
-fn what_does_not_go_on_live_nodes_says_what_to_do_instead() {
+fn simulator_only_commands_suggest_alternatives() {
     let mut world = World::new();
     let nodes = world.cluster(1);
     let output = run(&nodes, "addnode x; kill 1; explain get a; clear --data; help kill; help; put a 1", &[]);
@@ -179,7 +180,7 @@ fn wrong_arguments_are_refused() {
 }
 
 #[test]
-fn nobody_to_ask_is_an_error_that_names_them() {
+fn error_lists_unreachable_peers() {
     let nobody = [Node::new(), Node::new()];
     let output = run(&nobody, "get a", &[]);
     let said = cli::text(&output.stderr);
@@ -190,7 +191,7 @@ fn nobody_to_ask_is_an_error_that_names_them() {
 }
 
 #[test]
-fn a_primary_that_is_killed_is_named_and_the_others_serve() {
+fn client_fails_over_from_killed_primary() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "username", &[]);
@@ -215,7 +216,7 @@ fn a_primary_that_is_killed_is_named_and_the_others_serve() {
 }
 
 #[test]
-fn a_node_that_joins_later_is_asked_too() {
+fn client_discovers_new_node() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     let mut talk = Talk::start(&nodes[..1], &[]);
@@ -231,7 +232,7 @@ fn a_node_that_joins_later_is_asked_too() {
 }
 
 #[test]
-fn peers_that_never_joined_are_a_ring_by_the_clients_own() {
+fn static_mode_shards_over_standalone_nodes() {
     let mut world = World::new();
     let nodes: Vec<Node> = (0..3).flat_map(|_| world.cluster(1)).collect();
     let reversed: Vec<Node> = nodes.iter().rev().copied().collect();
@@ -274,7 +275,7 @@ fn peers_that_never_joined_are_a_ring_by_the_clients_own() {
 }
 
 #[test]
-fn operators_have_the_cluster_do_things() {
+fn admin_commands_work_on_live_cluster() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
@@ -308,7 +309,7 @@ fn operators_have_the_cluster_do_things() {
 }
 
 #[test]
-fn a_removal_has_the_words_and_figures_of_the_prompt() {
+fn live_removal_output_matches_simulator() {
     let mut world = World::new();
     let nodes = world.cluster(4);
     let puts: String = (0..120).map(|number| format!("put k{number} v --consistency all; ")).collect();
@@ -326,7 +327,7 @@ fn a_removal_has_the_words_and_figures_of_the_prompt() {
 }
 
 #[test]
-fn a_node_that_hangs_holds_nobody_for_long() {
+fn hung_node_does_not_block_client() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "username", &[]);
@@ -356,7 +357,7 @@ fn interrupt_once_it_waits(client: &Child) {
 }
 
 #[test]
-fn a_prompt_on_live_nodes_is_the_prompt() {
+fn interactive_prompt_works_on_live_nodes() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let node = primary(&nodes, "username", &[]);
@@ -381,9 +382,9 @@ fn a_prompt_on_live_nodes_is_the_prompt() {
     terminal.expect(Eof).expect("the end");
 }
 
-/// What cannot be done to all of them is done to none: a removal of several, and `clear` of peers that do not know each other.
+/// Covers a removal of several nodes, and `clear` with `--static`.
 #[test]
-fn what_cannot_be_done_to_all_is_done_to_none() {
+fn rejected_multi_node_commands_change_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
@@ -480,7 +481,7 @@ fn forced_removal_reaches_every_survivor() {
 }
 
 #[test]
-fn the_time_that_the_client_gives_holds_at_the_nodes() {
+fn client_timeout_propagates_to_nodes() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     nodes[1..].iter().for_each(|node| world.signal(*node, "STOP"));

@@ -1,4 +1,4 @@
-//! The walkthrough as the program shows it: the same bytes every time, in any window, and refused where it means nothing.
+//! The demo: its output is deterministic, fits the screen, and unsupported flags are rejected.
 //!
 //! `tests/scripts/demo.txt` is what it prints; after a change that is meant, `KVSIM_BLESS=1 cargo test --test integration cli_demo`
 //! writes it anew, to be reviewed as a difference.
@@ -28,7 +28,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn it_prints_what_it_should() {
+fn output_matches_golden_file() {
     let shown = kvsim(&["--demo"]);
     assert!(shown.status.success() && shown.stderr.is_empty());
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/demo.txt");
@@ -45,9 +45,9 @@ fn chapters(seed: &str) -> Vec<String> {
     all.split("\n--- ").skip(1).map(str::to_owned).collect()
 }
 
-/// The question below a chapter needs a line too.
+/// The prompt below a chapter needs a line too. The whole demo is limited to 7 chapters and 900 words.
 #[test]
-fn demo_is_short_and_each_chapter_fits_a_screen() {
+fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 900);
     for chapter in chapters {
@@ -80,7 +80,7 @@ fn claims_hold_for_every_seed() {
 }
 
 #[test]
-fn any_script_is_shown_as_a_demo() {
+fn custom_script_runs_as_demo() {
     let folder = tempfile::tempdir().expect("a directory");
     let shown = |script: &str| {
         let path = folder.path().join("mine");
@@ -99,8 +99,9 @@ fn any_script_is_shown_as_a_demo() {
     assert!(shown("count\n# continue: A\n# with: --nodes 2\n").contains("line 3: `# with:` cannot change"));
 }
 
+/// It prints the same as in `--demo`, and does not change the session's data.
 #[test]
-fn a_chapter_at_the_prompt_is_the_same_and_leaves_the_data_alone() {
+fn chapter_at_prompt_is_isolated() {
     let all = text(&kvsim(&["--demo"]).stdout);
     let script = kvsim(&["-c", "put apple mine; demo 5; get apple -q; count"]);
     assert!(script.status.success());
@@ -111,7 +112,7 @@ fn a_chapter_at_the_prompt_is_the_same_and_leaves_the_data_alone() {
 }
 
 #[test]
-fn what_it_does_not_take_is_refused() {
+fn invalid_arguments_are_rejected() {
     for flags in [
         &["--demo", "--format", "json"][..],
         &["--demo", "--nodes", "4"],
@@ -129,8 +130,9 @@ fn what_it_does_not_take_is_refused() {
     assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");
 }
 
+/// Standard output of a script stays deterministic.
 #[test]
-fn a_benchmark_in_a_script_leaves_standard_output_to_what_repeats() {
+fn benchmark_timings_go_to_stderr() {
     let measured = kvsim(&["-c", "put apple 1; benchmark 200; get apple -q; count"]);
     assert!(measured.status.success());
     let (results, asides) = (text(&measured.stdout), text(&measured.stderr));

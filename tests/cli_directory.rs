@@ -1,4 +1,4 @@
-//! Data directories: what a second session finds, and what is refused.
+//! Data directories: persistence across sessions, and the errors when one cannot be opened.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -39,7 +39,7 @@ fn image(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_second_session_has_what_the_first_one_wrote() {
+fn data_persists_across_sessions() {
     let folder = temporary();
     let (code, _, said) = on_directory(folder.path(), "put a 1; put b 2; addnode x; del b", &[]);
     assert_eq!(code, Some(0), "{said}");
@@ -54,7 +54,7 @@ fn a_second_session_has_what_the_first_one_wrote() {
 }
 
 #[test]
-fn only_the_prompt_has_a_directory_of_its_own() {
+fn only_prompt_has_default_directory() {
     let folder = temporary();
     let piped = |environment: &str| {
         kvsim(folder.path()).env("KVSIM_DATA_DIR", environment).write_stdin("put a 1\n").output().expect("the program")
@@ -73,7 +73,7 @@ fn only_the_prompt_has_a_directory_of_its_own() {
 }
 
 #[test]
-fn a_flag_that_contradicts_the_directory_is_refused() {
+fn conflicting_flag_is_refused() {
     let folder = temporary();
     on_directory(folder.path(), "put a 1", &[]);
     let before = image(folder.path());
@@ -91,7 +91,7 @@ fn a_flag_that_contradicts_the_directory_is_refused() {
 }
 
 #[test]
-fn a_directory_in_use_is_refused() {
+fn locked_directory_is_refused() {
     let folder = temporary();
     let mut first = Command::new(env!("CARGO_BIN_EXE_kvsim"))
         .args(["run", "-", "--data-dir", "d"])
@@ -114,7 +114,7 @@ fn a_directory_in_use_is_refused() {
 }
 
 #[test]
-fn a_path_that_cannot_be_a_directory_is_refused() {
+fn file_as_directory_is_refused() {
     let folder = temporary();
     fs::write(folder.path().join("d"), "a file").expect("a file");
     let (code, _, said) = on_directory(folder.path(), "put a 1", &[]);
@@ -125,7 +125,7 @@ fn a_path_that_cannot_be_a_directory_is_refused() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_directory_that_cannot_be_made_is_no_node_that_failed() {
+fn uncreatable_directory_gives_io_error() {
     let output = kvsim(Path::new("/")).args(["-c", "count", "--data-dir", "/proc/x"]).output().expect("the program");
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
@@ -140,7 +140,7 @@ fn log_of(folder: &Path, node: &str) -> PathBuf {
 }
 
 #[test]
-fn a_damaged_or_foreign_log_is_refused_and_left_alone() {
+fn bad_log_is_refused_unchanged() {
     type Damage = fn(&Path);
     let damage: [(&str, Damage); 3] = [
         ("KV-E101", |folder| {
@@ -175,7 +175,7 @@ fn a_damaged_or_foreign_log_is_refused_and_left_alone() {
 }
 
 #[test]
-fn what_a_load_has_reported_survives_a_kill() {
+fn reported_load_progress_survives_kill() {
     let folder = temporary();
     let lines: String = (0..4_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
@@ -208,7 +208,7 @@ fn what_a_load_has_reported_survives_a_kill() {
 }
 
 #[test]
-fn a_wiped_node_is_refused_and_refilled_on_demand() {
+fn wiped_node_needs_recover_flag() {
     let folder = temporary();
     on_directory(folder.path(), "mput a 1 b 2 c 3", &[]);
     let wipe = |node: &str| {
@@ -232,9 +232,9 @@ fn a_wiped_node_is_refused_and_refilled_on_demand() {
     assert!(said.contains("too few other replicas are intact"), "{said}");
 }
 
-/// A backup of one node's log, put back after a key was deleted for good.
+/// One node's log is replaced by a backup after a key was deleted and purged.
 #[test]
-fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
+fn backup_log_does_not_resurrect_key() {
     let folder = temporary();
     let (code, ..) = on_directory(folder.path(), "put a 1; put b 2", &[]);
     assert_eq!(code, Some(0));
@@ -262,7 +262,7 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
 }
 
 #[test]
-fn damage_behind_a_clean_exit_is_no_torn_tail() {
+fn clean_exit_rules_out_torn_tail() {
     let folder = temporary();
     on_directory(folder.path(), "mput a 1 b 2 c 3 d 4 e 5", &[]);
     let log = folder.path().join("d/node1/00000000000000000001.wal");
@@ -278,7 +278,7 @@ fn damage_behind_a_clean_exit_is_no_torn_tail() {
 }
 
 #[test]
-fn going_back_lasts_and_ends_at_the_start_of_the_session() {
+fn undo_persists_and_stops_at_session_start() {
     let folder = temporary();
     assert_eq!(on_directory(folder.path(), "put a old; put a mistake; back", &[]).0, Some(0));
     for travel in ["back; back", "undo 2", "goto 0s"] {
@@ -293,7 +293,7 @@ fn going_back_lasts_and_ends_at_the_start_of_the_session() {
 
 #[cfg(unix)]
 #[test]
-fn a_pipe_is_loaded_once() {
+fn undo_cannot_replay_piped_load() {
     let (folder, commands) = (temporary(), "load /dev/stdin; put b 2; back; count");
     let output = kvsim(folder.path()).args(["-c", commands]).write_stdin("a\t1\n").output().expect("the program");
     assert!(text(&output.stdout).ends_with("2 keys\n") && text(&output.stderr).contains("KV-E142"), "{output:?}");
@@ -302,7 +302,7 @@ fn a_pipe_is_loaded_once() {
 /// A real disk that is full. Only root may mount one.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_directory_on_a_full_disk_can_be_read() {
+fn full_disk_opens_read_only() {
     struct Mounted(tempfile::TempDir);
     impl Drop for Mounted {
         fn drop(&mut self) {
@@ -339,7 +339,7 @@ fn a_directory_on_a_full_disk_can_be_read() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn going_back_without_room_loses_nothing() {
+fn undo_on_full_disk_loses_nothing() {
     let Some(small) = crate::processes::world::SmallDisk::mount(1) else {
         return println!("skipped: a small disk cannot be mounted here");
     };
@@ -404,7 +404,7 @@ fn node_of_a_diverged_copy_is_refused() {
 }
 
 #[test]
-fn random_id_changes_no_answer() {
+fn random_cluster_id_does_not_affect_output() {
     let commands =
         "put a 1; kill node2 --power-loss; restart node2; addnode x; status; status --as x; put b 2; back; clock";
     let (code, out, said) = on_directory(temporary().path(), commands, &[]);
@@ -414,7 +414,7 @@ fn random_id_changes_no_answer() {
 
 /// An earlier kvsim derived the cluster's id from the seed, and wrote no `.newest`, `_MARKS` or `_CLOSED`.
 #[test]
-fn directory_of_an_earlier_kvsim_opens() {
+fn legacy_directory_opens() {
     let folder = temporary();
     let data = folder.path().join("d");
     let (locked, new_uid) =
@@ -476,7 +476,7 @@ fn directory_marked_as_removed_is_moved_aside() {
 }
 
 #[test]
-fn files_of_the_system_are_ignored() {
+fn os_metadata_files_are_ignored() {
     let folder = temporary();
     fs::create_dir_all(folder.path().join("d/lost+found")).expect("the root of a volume");
     assert_eq!(on_directory(folder.path(), "put a 1", &[]).0, Some(0));

@@ -70,7 +70,7 @@ fn wrong_program_arguments_exit_with_2() {
 }
 
 #[test]
-fn what_was_typed_is_escaped_in_errors_about_arguments() {
+fn argument_errors_escape_input() {
     let output = kvsim(temporary().path()).args(["--format", "\x1b[2Jxml"]).output().expect("the program");
     assert!(!text(&output.stderr).contains('\x1b'));
 }
@@ -86,7 +86,7 @@ fn help_and_version() {
 }
 
 #[test]
-fn commands_that_fail_exit_with_1() {
+fn failed_commands_exit_with_1() {
     assert_eq!(run("put a 1; get a", &[]).status.code(), Some(0));
     assert_eq!(run("", &[]).status.code(), Some(0));
     assert_eq!(run("get missing; exists missing", &[]).status.code(), Some(0), "(nil) is no error");
@@ -97,7 +97,7 @@ fn commands_that_fail_exit_with_1() {
 }
 
 #[test]
-fn a_script_goes_on_after_an_error_unless_told_to_stop() {
+fn script_continues_after_error_unless_bail() {
     let commands = "put a 1\nfrobnicate; put b 2\ncount";
     let (objects, _) = json(commands, &[]);
     assert_eq!(objects.last().expect("an answer")["count"], 2);
@@ -106,8 +106,9 @@ fn a_script_goes_on_after_an_error_unless_told_to_stop() {
     assert_eq!(cli::objects(&output.stdout).len(), 1, "only the first put");
 }
 
+/// Results go to standard output without colour or escaping. The banner goes to standard error.
 #[test]
-fn streams() {
+fn piped_output_is_raw() {
     let output = run("put a 1; get a -q; get b -q", &[]);
     assert!(text(&output.stdout).ends_with("\n1\n(nil)\n"), "{}", text(&output.stdout));
     assert!(text(&output.stderr).starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory\n"));
@@ -117,7 +118,7 @@ fn streams() {
 }
 
 #[test]
-fn scripts_from_a_file_and_from_standard_input() {
+fn run_reads_file_or_stdin() {
     let folder = temporary();
     fs::write(folder.path().join("s.kvsim"), "\u{feff}put a 1\r\nget a -q\r\nput \"x\n").expect("a script");
     let output = kvsim(folder.path()).args(["run", "s.kvsim"]).output().expect("the program");
@@ -137,7 +138,7 @@ fn scripts_from_a_file_and_from_standard_input() {
 }
 
 #[test]
-fn a_pipe_is_answered_line_by_line() {
+fn pipe_is_answered_line_by_line() {
     for arguments in [&["run", "-", "--format", "json"][..], &["--ephemeral", "--format", "json"]] {
         let mut child = spawn(temporary().path(), arguments);
         let mut input = child.stdin.take().expect("its input");
@@ -153,7 +154,7 @@ fn a_pipe_is_answered_line_by_line() {
 }
 
 #[test]
-fn a_line_of_100_megabytes_is_refused() {
+fn huge_line_is_refused() {
     let mut line = b"put a ".to_vec();
     line.resize(100 << 20, b'x');
     line.extend_from_slice(b"\ncount\n");
@@ -168,7 +169,7 @@ fn a_line_of_100_megabytes_is_refused() {
 }
 
 #[test]
-fn a_reader_that_goes_away_ends_it_quietly() {
+fn broken_pipe_exits_quietly() {
     let folder = temporary();
     let mut child = spawn(folder.path(), &["run", "-", "--data-dir", "d", "--format", "json"]);
     let mut input = child.stdin.take().expect("its input");
@@ -199,7 +200,7 @@ fn no_panic_on_arbitrary_bytes() {
     assert!(!text(&output.stderr).contains("panicked"));
 }
 
-/// Bad input of issue and code: each with its code, exit code 1, and nothing changed.
+/// Each invalid command gives its error code and exit code 1.
 #[test]
 fn bad_input_changes_nothing() {
     let long_key = "k".repeat(1_025);
@@ -261,14 +262,14 @@ fn bad_input_changes_nothing() {
 }
 
 #[test]
-fn the_last_node_with_data_stays() {
+fn last_node_with_data_cannot_leave() {
     let (answers, errors) = json("put a 1; removenode node1; get a; del a; removenode node1; count", &["--nodes", "1"]);
     assert_eq!((errors.len(), &errors[0]["code"]), (1, &"KV-E302".into()));
     assert_eq!(answers[1]["value"], "1");
 }
 
 #[test]
-fn no_node_no_quorum() {
+fn requests_fail_without_nodes_or_quorum() {
     let (_, errors) = json("put a 1", &["--nodes", "0"]);
     assert_eq!(errors[0]["code"], "KV-E135");
     let (_, errors) = json("put a 1; kill node2; kill node3; kill node3; put a 2; get a", &[]);
@@ -277,7 +278,7 @@ fn no_node_no_quorum() {
 }
 
 #[test]
-fn a_dead_node_is_not_asked_what_it_believes() {
+fn view_of_dead_node_is_rejected() {
     let output = run("kill node2; members --as node2; status --as node2; members; leader", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
     let codes: Vec<_> = objects(&output.stderr).into_iter().map(|error| error["code"].clone()).collect();
@@ -286,7 +287,7 @@ fn a_dead_node_is_not_asked_what_it_believes() {
 }
 
 #[test]
-fn a_dead_node_introduces_nobody_and_is_removed_by_force_only() {
+fn dead_node_rejects_join_and_plain_removal() {
     let (answers, errors) = json(
         "kill node2; addnode x --via node2; nodes; removenode node2; addnode x --via node1; removenode node2 --force",
         &[],
@@ -302,7 +303,7 @@ fn a_dead_node_introduces_nobody_and_is_removed_by_force_only() {
 }
 
 #[test]
-fn a_dump_is_what_load_reads() {
+fn dump_and_load_round_trip() {
     let folder = temporary();
     let on = |commands: &str| {
         let output = kvsim(folder.path()).args(["-c", commands, "--format", "json"]).output().expect("the program");
@@ -319,9 +320,10 @@ fn a_dump_is_what_load_reads() {
     assert_eq!(fs::read(folder.path().join("d.tsv")).expect("the file"), dumped);
 }
 
-/// A spreadsheet on Windows writes a byte order mark and `\r\n`; a dump may have the same bytes, and means them.
+/// A spreadsheet on Windows writes a byte order mark and `\r\n`, which `load` strips. The same bytes in a dump are
+/// data, and are kept.
 #[test]
-fn load_reads_what_windows_writes_and_a_dump_byte_for_byte() {
+fn load_handles_bom_and_crlf() {
     let folder = tempfile::tempdir().expect("a directory");
     let on = |commands: &str| text(&kvsim(folder.path()).args(["-c", commands]).output().expect("the program").stdout);
     fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n").expect("a file");
@@ -339,7 +341,7 @@ fn load_reads_what_windows_writes_and_a_dump_byte_for_byte() {
 }
 
 #[test]
-fn a_script_says_which_cluster_it_is_for() {
+fn script_header_sets_cluster_flags() {
     let folder = tempfile::tempdir().expect("a directory");
     fs::write(folder.path().join("five"), "# Five nodes.\n# with: --nodes 5\nnodes\n").expect("a file");
     fs::write(folder.path().join("wrong"), "# with: --data-dir x\nnodes\n").expect("a file");
@@ -352,7 +354,7 @@ fn a_script_says_which_cluster_it_is_for() {
 }
 
 #[test]
-fn a_near_miss_names_the_node() {
+fn unknown_node_gets_suggestion() {
     let said = text(&run("kill nod2", &[]).stderr);
     assert!(said.ends_with("unknown node 'nod2'\nhint: did you mean node2?\n"), "{said}");
     let said = text(&run("kill zebra", &[]).stderr);
@@ -360,7 +362,7 @@ fn a_near_miss_names_the_node() {
 }
 
 #[test]
-fn timing_is_told_beside_the_answers() {
+fn timing_goes_to_stderr() {
     let output = run("timing on; count; kill zebra; timing OFF; count", &[]);
     let (out, said) = (text(&output.stdout), text(&output.stderr));
     assert_eq!(said.matches(" wall clock\n").count(), 3, "{said}");
@@ -368,13 +370,13 @@ fn timing_is_told_beside_the_answers() {
 }
 
 #[test]
-fn a_refused_name_is_escaped_once() {
+fn invalid_name_is_escaped_once() {
     let said = text(&run(r#"addnode "a\x1b[31m""#, &[]).stderr);
     assert!(said.contains(r"KV-E132 line 1: 'a\x1b[31m' is not a valid node name"), "{said}");
 }
 
 #[test]
-fn every_example_of_help_works_on_a_new_cluster() {
+fn help_examples_run_on_new_cluster() {
     let folder = temporary();
     fs::write(folder.path().join("cities.tsv"), "city:1\tShanghai\n").expect("a file");
     for spec in kvsim::internals::command::grammar::SPECS {
@@ -385,7 +387,7 @@ fn every_example_of_help_works_on_a_new_cluster() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn an_output_that_is_full_is_an_error() {
+fn stdout_write_failure_is_reported() {
     for format in ["text", "json"] {
         let full = fs::OpenOptions::new().write(true).open("/dev/full").expect("a device of Linux");
         let output = Command::new(env!("CARGO_BIN_EXE_kvsim"))
@@ -402,7 +404,7 @@ fn an_output_that_is_full_is_an_error() {
 }
 
 #[test]
-fn an_error_is_printed_once() {
+fn error_is_printed_once() {
     for arguments in ["lesson 99", "demo 99", "lesson 0 --format json", "run missing.kvsim"] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
@@ -411,7 +413,7 @@ fn an_error_is_printed_once() {
 }
 
 #[test]
-fn wrong_arguments_get_one_line_and_a_hint() {
+fn argument_error_has_message_and_hint() {
     for (arguments, hint) in [
         ("put a 1", "kvsim -c 'put a 1'"),
         ("Cargo.toml", "kvsim run Cargo.toml"),
@@ -429,7 +431,7 @@ fn wrong_arguments_get_one_line_and_a_hint() {
 }
 
 #[test]
-fn only_commands_that_change_data_say_that_nothing_was_changed() {
+fn only_failed_writes_say_nothing_changed() {
     let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; status --as node1; leader; \
                  members --as node1; plan addnode x; plan removenode node1; latency file:missing; dump .; get";
     for (nodes, trouble, write) in [

@@ -1,4 +1,4 @@
-//! The files that scripts and lessons may use, and the file of `dump`.
+//! File access restrictions for scripts and lessons, and the `dump` file.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -61,7 +61,7 @@ fn script_uses_visible_files_nearby() {
 }
 
 #[test]
-fn script_reads_nothing_else() {
+fn script_cannot_read_outside_sandbox() {
     let home = Home::new();
     let absolute = home.path("data").display().to_string().replace('\\', "/");
     for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute] {
@@ -80,8 +80,9 @@ fn script_reads_nothing_else() {
     }
 }
 
+/// A script cannot create hidden files or overwrite files either.
 #[test]
-fn script_writes_nothing_else() {
+fn script_cannot_write_outside_sandbox() {
     let home = Home::new();
     home.run(&["run", SCRIPT], "");
     let before = count_files(home.0.path());
@@ -97,7 +98,7 @@ fn script_writes_nothing_else() {
 
 #[cfg(unix)]
 #[test]
-fn script_follows_no_link_out() {
+fn script_cannot_escape_via_symlink() {
     let home = Home::new();
     for (target, link) in [("..", "up"), ("../data", "out"), ("../new.html", "broken.html"), (".git/data", "hidden")] {
         std::os::unix::fs::symlink(target, home.path("work").join(link)).unwrap();
@@ -142,7 +143,7 @@ fn trusted_commands_use_any_file() {
 }
 
 #[test]
-fn huge_lesson_is_not_read_whole() {
+fn oversized_lesson_is_rejected() {
     let home = Home::new();
     fs::File::create(home.path("work/huge")).unwrap().set_len(17 << 20).unwrap();
     for arguments in [&["lesson", "huge"][..], &["run", "--demo", "huge"]] {
@@ -151,7 +152,7 @@ fn huge_lesson_is_not_read_whole() {
 }
 
 #[test]
-fn dump_carries_any_bytes() {
+fn dump_round_trips_arbitrary_bytes() {
     let home = Home::new();
     let all: String = (0..=255).map(|byte| format!("\\x{byte:02x}")).collect();
     // The last value has the largest size, and each of its bytes is escaped.

@@ -85,7 +85,7 @@ fn errors_of_the_grammar() {
 }
 
 #[test]
-fn help_fits_a_screen_and_names_every_kind_of_event() {
+fn help_fits_screen_and_lists_event_kinds() {
     for first_screen in [help::text(help::HelpSubject::Basics, 80).join("\n"), printed("--help")] {
         assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
         assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
@@ -105,7 +105,7 @@ fn printed(arguments: &str) -> String {
 }
 
 #[test]
-fn program_explains_subcommands_prompt_commands_and_terms() {
+fn help_covers_commands_and_terms() {
     assert_eq!(printed("help"), printed("--help"));
     assert_eq!(printed("help serve"), printed("serve --help"));
     assert!(printed("help quorum").starts_with("A quorum is a majority"));
@@ -116,7 +116,7 @@ fn program_explains_subcommands_prompt_commands_and_terms() {
 }
 
 #[test]
-fn a_command_lists_only_the_flags_it_takes() {
+fn subcommand_help_hides_unsupported_flags() {
     let benchmark = printed("benchmark --help");
     for listed in ["--in-flight <N>", "--seed <N>", "--sync <POLICY>"] {
         assert!(benchmark.contains(listed), "{listed} is not in\n{benchmark}");
@@ -132,8 +132,9 @@ fn a_command_lists_only_the_flags_it_takes() {
     assert!(printed("run --help").contains("--bail"));
 }
 
+/// The flag may come before or after the subcommand.
 #[test]
-fn what_means_nothing_is_refused_before_and_after_the_command() {
+fn unsupported_global_flags_are_rejected() {
     for arguments in ["--bail completions bash", "completions bash --bail", "man --bail", "--bail benchmark write"] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         let said = text(&output.stderr);
@@ -154,7 +155,7 @@ fn what_means_nothing_is_refused_before_and_after_the_command() {
 }
 
 #[test]
-fn completions_of_every_shell_know_commands_flags_and_values() {
+fn completions_cover_commands_flags_and_values() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = printed(&format!("completions {shell}"));
         // Those two shells' scripts offer no values.
@@ -166,7 +167,7 @@ fn completions_of_every_shell_know_commands_flags_and_values() {
 }
 
 #[test]
-fn man_pages_of_the_program_and_of_each_command() {
+fn man_pages_cover_program_and_subcommands() {
     let page = printed("man");
     for part in [".TH kvsim 1", "kvsim\\-benchmark(1)", "\\-\\-data\\-dir", "KVSIM_DATA_DIR", "Exit codes"] {
         assert!(page.contains(part), "{part} is not in\n{page}");
@@ -190,7 +191,7 @@ fn help_fits_80_columns() {
 }
 
 #[test]
-fn demo_flag_with_a_number_names_the_subcommand() {
+fn demo_flag_with_number_suggests_subcommand() {
     let refused = kvsim(&std::env::temp_dir()).args(["--demo", "3"]).output().expect("the program");
     assert!(text(&refused.stderr).ends_with("kvsim demo 3\n"), "{}", text(&refused.stderr));
 }

@@ -1,4 +1,4 @@
-//! Hints work. Each trial provokes an error, checks the words of its hint, does what they say, and succeeds.
+//! Checks that error hints work. Each test provokes an error, checks its hint, follows the hint, and expects success.
 //!
 //! A trial is named after its code, as `e133_..` for KV-E133. A code without a trial fails `every_code_has_a_trial`.
 
@@ -73,7 +73,7 @@ fn e121_failed_disks_take_writes_after_restart() {
 }
 
 #[test]
-fn e130_another_key_is_taken() {
+fn e130_valid_key_is_accepted() {
     advised("put '' 1", "KV-E130", "choose another key", "put a 1");
 }
 
@@ -84,7 +84,7 @@ fn e131_higher_limit_admits_value() {
 }
 
 #[test]
-fn e132_described_name_is_taken() {
+fn e132_valid_name_is_accepted() {
     advised(
         "addnode ../x",
         "KV-E132",
@@ -124,7 +124,7 @@ fn e136_named_command_changes_node_state() {
 }
 
 #[test]
-fn e136_resumed_node_can_be_asked() {
+fn e136_resumed_node_reports_status() {
     retried("pause node1; status --as node1", "KV-E136", "resume node1");
 }
 
@@ -138,7 +138,7 @@ fn e136_aborted_change_succeeds_later() {
 }
 
 #[test]
-fn e136_awaited_node_ends_recovery() {
+fn e136_restart_unblocks_recovery() {
     let failing =
         "put a 1 --consistency all; kill node2 --power-loss; kill node3; advance 10s; restart node2; addnode node4";
     assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
@@ -157,7 +157,7 @@ fn e137_number_can_be_incremented() {
 }
 
 #[test]
-fn e137_smaller_number_can_grow() {
+fn e137_smaller_number_avoids_overflow() {
     let store = kvsim::KeyValueStore::new();
     store.add_server("a").unwrap();
     store.set("visits", i64::MAX.to_string()).unwrap();
@@ -168,7 +168,7 @@ fn e137_smaller_number_can_grow() {
 }
 
 #[test]
-fn e201_lower_level_or_more_nodes_answer() {
+fn e201_lower_level_or_restart_succeeds() {
     let failing = "kill node1; kill node2; advance 10s; put a 1";
     advised(failing, "KV-E201", "--consistency 1", "put a 1 --consistency 1");
     advised("consistency 7; put a 1", "KV-E201", "so lower the consistency level", "put a 1 --consistency 3");
@@ -187,12 +187,12 @@ fn e202_key_can_be_read_afterwards() {
 }
 
 #[test]
-fn e203_clients_end_with_time() {
+fn e203_advance_finishes_running_clients() {
     advised("clients 2 --for 1s; clients 2 --for 1s", "KV-E203", "advance until", "advance 3s; clients 2 --for 1s");
 }
 
 #[test]
-fn e204_named_commands_bring_leader() {
+fn e204_suggested_commands_elect_leader() {
     let majority_down = "kill node1; kill node2; advance 10s; repair";
     retried(majority_down, "KV-E204", "restart node1");
     retried(majority_down, "KV-E204", "removenode node1 node2 --force");
@@ -201,7 +201,7 @@ fn e204_named_commands_bring_leader() {
 }
 
 #[test]
-fn e301_change_goes_on_when_nodes_return() {
+fn e301_restart_and_heal_unblock_change() {
     let failing = "addnode node4; addnode node5; kill node3 --at reading; partition node1 -> node4; addnode node6";
     advised(
         failing,
@@ -217,7 +217,7 @@ fn e301_restarted_node_unblocks_change() {
     advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
 }
 
-/// No command pauses a node in the middle of a change, so the first error stops the change for that.
+/// No command pauses a node during a change. So the test blocks the change first, and then pauses the node.
 #[test]
 fn e301_resumed_node_unblocks_change() {
     let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
@@ -234,7 +234,7 @@ fn e301_healed_network_elects_leader() {
 }
 
 #[test]
-fn e302_last_node_leaves_after_either_step() {
+fn e302_addnode_or_delete_allows_removal() {
     let failing = "put a 1; removenode node2; removenode node3; removenode node1";
     advised(failing, "KV-E302", "add another node first", "addnode node4; removenode node1");
     advised(failing, "KV-E302", "delete the keys", "del a; removenode node1");

@@ -1,5 +1,4 @@
-//! Ctrl-C in scripts and pipes: what runs is stopped, what was acknowledged holds, the program says so and exits with
-//! 130.
+//! Ctrl-C in scripts and pipes: the command stops, acknowledged writes are kept, and the program exits with 130.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
@@ -33,7 +32,7 @@ fn interrupt(mut child: Child) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_load_keeps_its_first_lines() {
+fn interrupted_load_keeps_acknowledged_lines() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let lines: String = (0..200_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
@@ -67,7 +66,7 @@ fn a_load_keeps_its_first_lines() {
 }
 
 #[test]
-fn a_script_that_waits_for_a_line_ends() {
+fn sigint_ends_script_waiting_for_input() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut child = spawn(folder.path(), &["run", "-", "--data-dir", "d"]);
     let mut input = child.stdin.take().expect("its input");

@@ -1,4 +1,4 @@
-//! JSON for programs: every command's object has the fields that are promised, no others, and reads back.
+//! JSON output: each command's object has exactly the documented fields.
 
 #![cfg(feature = "cli")]
 
@@ -22,7 +22,7 @@ fn assert_fields(object: &Value, names: &str) {
 const REQUEST: &str = "command ok key value node primary replicas acks needed version virtual_us";
 
 #[test]
-fn requests() {
+fn single_key_command_fields() {
     for (commands, name, val) in
         [("PUT a 1", "put", value!("1")), ("put a 1; GET a", "get", value!("1")), ("get a", "get", Value::Null)]
     {
@@ -50,7 +50,7 @@ fn requests() {
 }
 
 #[test]
-fn requests_of_several_keys() {
+fn multi_key_command_fields() {
     let object = last("mput a 1 b 2");
     assert_fields(&object, "command ok results");
     assert_fields(&object["results"][1], &REQUEST.replace("command", ""));
@@ -64,7 +64,7 @@ fn requests_of_several_keys() {
 }
 
 #[test]
-fn bytes_that_are_no_text_are_base64() {
+fn non_utf8_bytes_are_base64() {
     let object = last(r#"put "\xff\x00" "\xfe""#);
     assert_fields(&object, &REQUEST.replace("key", "key_base64").replace("value", "value_base64"));
     assert_eq!((&object["key_base64"], &object["value_base64"]), (&value!("/wA="), &value!("/g==")));
@@ -73,7 +73,7 @@ fn bytes_that_are_no_text_are_base64() {
 }
 
 #[test]
-fn looking() {
+fn inspection_command_fields() {
     let object = last("put a 1; where a");
     assert_fields(&object, "command ok key hash token replicas");
     assert_eq!(object["hash"], format!("{:016x}", xxhash_rust::xxh3::xxh3_64(b"a")));
@@ -90,7 +90,7 @@ fn looking() {
 }
 
 #[test]
-fn the_ring() {
+fn ring_change_fields() {
     let object = last("put a 1; addnode node4");
     let names = "command ok node tokens moved_keys copied minimum copies fair_share modulo_moved between_others pairs \
                  epoch virtual_us new_primaries";
@@ -115,7 +115,7 @@ fn figures_of_a_dead_node_are_null() {
 }
 
 #[test]
-fn figures() {
+fn stats_fields() {
     let object = last("mput a 1 b 2 c 3; get a; stats");
     assert_fields(&object, "command ok keys copies nodes partial cv max_over_mean operations");
     assert_eq!((&object["keys"], &object["copies"]), (&value!(3), &value!(9)));
@@ -133,7 +133,7 @@ fn figures() {
 }
 
 #[test]
-fn what_nodes_believe() {
+fn leader_members_and_status_fields() {
     let object = last("advance 1s; leader");
     assert_fields(&object, "command ok leader term epoch ready voters known_to");
     assert_eq!((&object["leader"], &object["term"], &object["epoch"]), (&value!("node1"), &value!(1), &value!(1)));
@@ -163,7 +163,7 @@ fn what_nodes_believe() {
 }
 
 #[test]
-fn the_rest() {
+fn other_command_fields() {
     assert_fields(&last("kill node2"), "command ok node virtual_us");
     assert_fields(&last("kill node2; restart node2"), "command ok node records");
     assert_fields(&last("advance 5s"), "command ok virtual_us");
@@ -178,7 +178,7 @@ fn the_rest() {
 }
 
 #[test]
-fn load_reports_every_500_keys_and_at_the_end() {
+fn load_reports_progress_every_500_keys() {
     let folder = tempfile::tempdir().unwrap();
     let lines: String = (0..1_200).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     let path = folder.path().join("data.tsv");
@@ -192,7 +192,7 @@ fn load_reports_every_500_keys_and_at_the_end() {
 }
 
 #[test]
-fn errors_are_objects_on_standard_error() {
+fn errors_are_json_on_stderr() {
     let output = run("put a 1\n\nput a; pt; put \"x", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(cli::objects(&output.stdout).len(), 1);
@@ -209,7 +209,7 @@ fn errors_are_objects_on_standard_error() {
 }
 
 #[test]
-fn a_failed_check_of_the_arguments_is_no_json_on_standard_output() {
+fn argument_error_leaves_stdout_empty() {
     let output = run("count", &["--format", "json", "--vnodes", "0"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(2), ""));
 }

@@ -1,5 +1,5 @@
-//! `kill -9` of the program: in its very first start, which leaves nothing half made; and in the middle of a load, which
-//! loses no key whose line was read.
+//! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load loses no
+//! acknowledged key.
 //!
 //! The load needs the 5,000 cities of `KVSIM_TEST_DATA` (a folder with `cities.tsv`); says so when it skips.
 
@@ -26,7 +26,7 @@ const KILLS: usize = 20;
 const MADE: [&str; 8] = ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];
 
 #[test]
-fn kill_9_during_the_first_start_leaves_nothing_half_made() {
+fn first_start_is_atomic_under_sigkill() {
     let (mut anew, mut whole) = (0, 0);
     for kill in 0..3 * MADE.len() {
         let folder = tempfile::tempdir().expect("a temporary directory");
@@ -62,7 +62,7 @@ fn kill_9_during_the_first_start_leaves_nothing_half_made() {
 }
 
 #[test]
-fn kill_9_during_a_load_loses_nothing_acknowledged() {
+fn acknowledged_load_survives_sigkill() {
     let Some(data) = std::env::var_os("KVSIM_TEST_DATA") else {
         eprintln!("skipped: KVSIM_TEST_DATA names no folder with cities.tsv");
         return;

@@ -56,7 +56,7 @@ fn played(commands: &str) -> String {
 }
 
 #[test]
-fn each_exercise_takes_a_right_solution_and_refuses_a_wrong_one() {
+fn exercises_accept_only_correct_solutions() {
     assert_eq!(demo::lessons().len(), SOLUTIONS.len());
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
         for (answer, code) in [(right, 0), (wrong, 1), ("nodes; solution; next", 1)] {
@@ -70,7 +70,7 @@ fn each_exercise_takes_a_right_solution_and_refuses_a_wrong_one() {
 }
 
 #[test]
-fn each_lesson_plays_to_its_end_with_its_own_solution() {
+fn builtin_solutions_complete_lessons() {
     for ((number, lesson), (_, wrong)) in (1..).zip(demo::lessons()).zip(SOLUTIONS) {
         let correct = |step: &ChapterStep| {
             if let ChapterStep::Question(question) = step { ('a'..).nth(question.correct) } else { None }
@@ -82,21 +82,21 @@ fn each_lesson_plays_to_its_end_with_its_own_solution() {
     }
 }
 
-/// A clock that is seconds ahead loses no write: the later one goes above it.
+/// A clock that is seconds ahead loses no write: the later write gets a higher version.
 #[test]
-fn write_that_is_read_back_is_not_lost() {
+fn large_skew_does_not_solve_lost_write_exercise() {
     let output = played("lesson 8; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple");
     assert!(output.contains("\nb\nread from") && !output.contains("Solved"), "{output}");
 }
 
 #[test]
-fn ring_draws_no_key_of_an_earlier_lesson() {
+fn ring_omits_keys_of_earlier_lesson() {
     let output = played("lesson 11; lesson 12");
     assert!(output.contains("share of the ring") && !output.contains("apple belongs"), "{output}");
 }
 
 #[test]
-fn solution_that_misses_its_goal_gets_a_warning() {
+fn failing_builtin_solution_warns() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("own"), "# exercise: Kill.\n# goal: nodes_down = 2\n# solution: kill node1\n")
         .unwrap();
@@ -109,14 +109,14 @@ fn solution_that_misses_its_goal_gets_a_warning() {
 }
 
 #[test]
-fn a_lesson_leaves_the_sessions_cluster_alone() {
+fn lesson_is_isolated_from_session() {
     let output = played("put apple mine; lesson 4; 1; none; lesson 2; leave; get apple; hint");
     assert!(output.contains("No, the answer is a.") && output.contains("own cluster.\nmine\n"), "{output}");
     assert!(output.contains("unknown command 'hint'"), "{output}");
 }
 
 #[test]
-fn the_steps_of_a_lesson_cannot_be_undone_or_spoiled() {
+fn lesson_setup_cannot_be_undone() {
     let output = played("lesson 4; kill node2; a; back; goto 0s; put apple 2; again; get apple");
     for part in ["Your commands are undone", "began.\nred\nread from node2", "KV-E401", "KV-E142"] {
         assert!(output.contains(part), "{part}: {output}");
@@ -124,7 +124,7 @@ fn the_steps_of_a_lesson_cannot_be_undone_or_spoiled() {
 }
 
 #[test]
-fn a_teachers_exercises_are_marked_in_order() {
+fn custom_exercises_are_graded_in_order() {
     let two = "kill node2; advance 5s; put a 2; restart node2; advance 2s";
     assert_eq!(mark(OWN, &format!("{two}\naddnode node3\nexit")), (0, "3 of 3 exercises solved\n".to_owned()));
     let (code, output) = mark(OWN, &format!("{two}; save a.html; dump a.tsv; source answer; lesson 1"));
@@ -138,7 +138,7 @@ fn a_teachers_exercises_are_marked_in_order() {
 }
 
 #[test]
-fn every_measure_follows_the_cluster() {
+fn goal_measures_track_cluster_state() {
     for (goal, answer) in [
         ("reads >= 1", "get a"),
         ("failed >= 1", "kill node1; get a --consistency all"),
@@ -152,7 +152,7 @@ fn every_measure_follows_the_cluster() {
 }
 
 #[test]
-fn mistakes_in_a_lesson_are_named() {
+fn invalid_lesson_reports_its_error() {
     for (lesson, problem) in [
         ("put a 1\n", "it has no exercise"),
         ("# exercise: x\n# goal: nodes = 3\n", "with an unmet goal"),
@@ -173,7 +173,7 @@ fn mistakes_in_a_lesson_are_named() {
 }
 
 #[test]
-fn a_saved_session_is_marked_by_the_students_own_commands() {
+fn grading_counts_only_students_commands() {
     for (number, (right, _)) in (1..).zip(SOLUTIONS) {
         for (work, code) in [(right, 0), ("solution", 1)] {
             let folder = tempfile::tempdir().unwrap();
@@ -187,7 +187,7 @@ fn a_saved_session_is_marked_by_the_students_own_commands() {
 }
 
 #[test]
-fn help_and_hint_lead_somewhere() {
+fn help_and_hint_work_in_lessons() {
     let said = played("help; lesson 2; help; hint; next; hint").replace('\n', " ");
     assert_eq!(said.matches("leave returns to your own cluster").count(), 1, "{said}");
     for part in ["A question has no hint", "the number of acknowledged writes must be at least 1 (now: 0)"] {

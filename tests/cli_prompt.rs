@@ -109,7 +109,7 @@ fn tab_completes_commands_nodes_and_keys() {
 }
 
 #[test]
-fn a_long_advance_shows_how_far_it_is() {
+fn long_advance_shows_progress() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("advance 100h\r").expect("keys");
@@ -121,7 +121,7 @@ fn a_long_advance_shows_how_far_it_is() {
 }
 
 #[test]
-fn help_folds_at_the_edge_of_the_window() {
+fn help_wraps_to_terminal_width() {
     let mut command = Command::new("sh");
     // The terminal gets its default size just after the shell has started, so the shell waits for a line.
     command.args(["-c", "read go; stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
@@ -133,7 +133,7 @@ fn help_folds_at_the_edge_of_the_window() {
 }
 
 #[test]
-fn line_that_is_not_utf8_is_dropped_and_the_session_goes_on() {
+fn non_utf8_line_is_dropped() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send(b"put a caf\xe9 ; put b 2\r").expect("keys");
@@ -147,7 +147,7 @@ fn line_that_is_not_utf8_is_dropped_and_the_session_goes_on() {
 }
 
 #[test]
-fn ctrl_c_clears_the_line_and_ctrl_d_leaves() {
+fn ctrl_c_clears_line_ctrl_d_exits() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--data-dir", "d"]);
     terminal.send("put a 1").expect("keys");
@@ -162,7 +162,7 @@ fn ctrl_c_clears_the_line_and_ctrl_d_leaves() {
 }
 
 #[test]
-fn ctrl_c_stops_a_command_and_the_prompt_is_back() {
+fn ctrl_c_stops_running_command() {
     let folder = temporary();
     let lines: String = (0..1_000_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
     fs::write(folder.path().join("data.tsv"), lines).expect("a file");
@@ -182,7 +182,7 @@ fn ctrl_c_stops_a_command_and_the_prompt_is_back() {
 }
 
 #[test]
-fn history_is_kept_for_the_next_session() {
+fn history_persists_across_sessions() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     for (line, answer) in
@@ -204,7 +204,7 @@ fn history_is_kept_for_the_next_session() {
 }
 
 #[test]
-fn a_paste_of_several_lines_runs_each() {
+fn bracketed_paste_runs_each_line() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("\x1b[200~put a 1\nput b \"two\nlines\"\ncount\n\x1b[201~\r").expect("keys");
@@ -215,9 +215,9 @@ fn a_paste_of_several_lines_runs_each() {
     assert_eq!(leave(terminal), 0);
 }
 
-/// As a program sends them, and a paste where the terminal does not mark it.
+/// A program sends lines this way, and so does a terminal without bracketed paste.
 #[test]
-fn lines_that_arrive_together_run_each() {
+fn unbracketed_paste_runs_each_line() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("put a 1\rput b \"two\rlines\"\rclear --data\ry\rput c 3\rcount\r").expect("keys");
@@ -229,7 +229,7 @@ fn lines_that_arrive_together_run_each() {
 }
 
 #[test]
-fn of_a_pasted_session_only_the_commands_run() {
+fn pasted_transcript_runs_only_commands() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\nkvsim> put b 2";
@@ -243,7 +243,7 @@ fn of_a_pasted_session_only_the_commands_run() {
 }
 
 #[test]
-fn lines_typed_while_a_command_runs_run_after_it() {
+fn typeahead_runs_after_command() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
@@ -255,9 +255,9 @@ fn lines_typed_while_a_command_runs_run_after_it() {
     assert_eq!(leave(terminal), 0);
 }
 
-/// In a paste, read ahead by the editor, and not read at all.
+/// Covers pasted lines, lines that the editor has buffered, and lines that it has not read yet.
 #[test]
-fn ctrl_c_discards_the_lines_that_wait() {
+fn ctrl_c_discards_queued_lines() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     for lines in
@@ -289,7 +289,7 @@ fn ctrl_c_discards_the_lines_that_wait() {
 }
 
 #[test]
-fn all_data_is_deleted_only_after_a_yes() {
+fn clear_data_requires_confirmation() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("put a 1\r").expect("keys");
@@ -313,7 +313,7 @@ fn all_data_is_deleted_only_after_a_yes() {
 }
 
 #[test]
-fn a_script_has_the_columns_that_the_window_has_room_for() {
+fn script_tables_fit_terminal_width() {
     let folder = temporary();
     fs::write(folder.path().join("script"), "metrics").expect("a file");
     for (columns, has_all) in [("40", false), ("80", true), ("200", true)] {
@@ -334,7 +334,7 @@ fn a_script_has_the_columns_that_the_window_has_room_for() {
 }
 
 #[test]
-fn the_walkthrough_waits_after_each_chapter() {
+fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
     for (heading, answer) in
@@ -355,7 +355,7 @@ fn the_walkthrough_waits_after_each_chapter() {
 }
 
 #[test]
-fn ctrl_c_ends_the_walkthrough_within_a_chapter() {
+fn ctrl_c_ends_demo_mid_chapter() {
     let folder = temporary();
     fs::write(folder.path().join("long"), "advance 1000h\n#= The end.\n").expect("a file");
     let mut terminal = spawn(folder.path(), &["run", "--demo", "long"]);
@@ -367,7 +367,7 @@ fn ctrl_c_ends_the_walkthrough_within_a_chapter() {
 }
 
 #[test]
-fn a_chapter_at_the_prompt_goes_back_to_it() {
+fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
@@ -386,7 +386,7 @@ fn a_chapter_at_the_prompt_goes_back_to_it() {
 }
 
 #[test]
-fn benchmark_measures_the_sessions_cluster() {
+fn benchmark_uses_session_node_count() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
     terminal.send("benchmark\r").expect("keys");
@@ -397,7 +397,7 @@ fn benchmark_measures_the_sessions_cluster() {
 }
 
 #[test]
-fn ctrl_c_stops_a_benchmark_at_the_prompt() {
+fn ctrl_c_stops_benchmark_at_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("benchmark 1000000000\r").expect("keys");

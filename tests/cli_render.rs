@@ -1,4 +1,4 @@
-//! Text and JSON of answers that were made by hand: every kind of answer, and what a cluster rarely gives.
+//! Renders hand-made responses as text and JSON. They cover every response type, including rare cases.
 
 #![cfg(feature = "cli")]
 
@@ -471,7 +471,7 @@ fn colour_is_added_around_lines_only() {
 }
 
 #[test]
-fn nothing_unsafe_reaches_a_terminal() {
+fn unsafe_characters_are_escaped() {
     for (command, response) in answers() {
         if matches!(response, Response::ClearScreen) {
             continue;
@@ -491,9 +491,9 @@ fn narrow_windows_shorten_the_bars() {
     assert!(show(narrow).matches('█').count() < show(TERMINAL).matches('█').count());
 }
 
-/// What is longer than a window is broken between words, or leaves out what it has no room for.
+/// Long lines are wrapped between words, or omit what does not fit.
 #[test]
-fn nothing_runs_over_the_edge_of_a_narrow_window() {
+fn output_fits_narrow_terminal() {
     let look = TextStyle { width: 50, ..TERMINAL };
     let wide = |name: &str| matches!(name, "put" | "get" | "keys" | "events" | "history");
     for (name, response) in answers().into_iter().filter(|(name, _)| !wide(name)) {
@@ -509,7 +509,7 @@ fn nothing_runs_over_the_edge_of_a_narrow_window() {
 }
 
 #[test]
-fn json_is_one_object_a_line_with_command_and_ok_first() {
+fn json_lines_start_with_command_and_ok() {
     for (command, response) in answers() {
         let line = String::from_utf8(json::render(command, &response)).expect("text");
         assert_eq!(line.matches('\n').count(), 1, "{line}");

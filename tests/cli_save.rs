@@ -56,7 +56,7 @@ fn assert_connected(events: &[Value]) {
 }
 
 #[test]
-fn the_lecture_shows_which_write_is_lost_and_why() {
+fn lecture_recording_explains_lost_write() {
     let events = events(LECTURE);
     assert_eq!((LECTURE.lines().count(), &events[0]["title"]), (10, &json!("How a partition loses a write")));
     assert_eq!(of(&events, "say").count(), 3);
@@ -71,7 +71,7 @@ fn the_lecture_shows_which_write_is_lost_and_why() {
 }
 
 #[test]
-fn a_recording_agrees_with_the_answers() {
+fn recording_matches_command_output() {
     let (file, output) =
         saved("a.jsonl", &["--format", "json", "-c", &format!("{ROUGH}; stats; leader; where a; clock")]);
     let (events, answers) = (objects(file.as_bytes()), objects(output.as_bytes()));
@@ -112,7 +112,7 @@ fn log_of(events: &[Value]) -> (u64, Vec<Value>) {
 }
 
 #[test]
-fn a_recorded_log_loses_what_a_power_loss_takes() {
+fn recorded_log_reflects_power_loss() {
     let commands = format!("{} kill node1 --power-loss; restart node1", "put a 1; ".repeat(30));
     let (file, output) = saved("a.jsonl", &["--sync", "never", "--format", "json", "-c", &commands]);
     let events = objects(file.as_bytes());
@@ -125,7 +125,7 @@ fn a_recorded_log_loses_what_a_power_loss_takes() {
 }
 
 #[test]
-fn a_recorded_log_has_the_records_of_earlier_sessions() {
+fn recorded_log_includes_earlier_sessions() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", &format!("{} del a; advance 1s", "put a 1; ".repeat(30))]);
     run(folder.path(), &["--data-dir", "data", "-c", "save a.jsonl"]);
@@ -137,7 +137,7 @@ fn a_recorded_log_has_the_records_of_earlier_sessions() {
 }
 
 #[test]
-fn the_same_session_gives_the_same_bytes() {
+fn saved_files_are_deterministic() {
     for name in ["a.html", "a.jsonl", "a.kvsim", "a.svg"] {
         assert_eq!(saved(name, &["-c", ROUGH]), saved(name, &["-c", ROUGH]), "{name}");
     }
@@ -158,7 +158,7 @@ fn recording_does_not_change_a_run() {
 }
 
 #[test]
-fn going_back_leaves_the_recording_of_the_shorter_session() {
+fn undo_truncates_recording() {
     let mut undone = events(&format!("{ROUGH}; show; put a 3; kill node3; advance 1s; back 3"));
     let back = undone.iter().position(|event| event["text"] == "back 3").unwrap();
     undone.drain(back..back + 2);
@@ -206,12 +206,12 @@ fn load_is_counted_and_sampled() {
 
 #[test]
 #[ignore = "takes a minute; .ci/long runs it"]
-fn ten_minutes_of_load_stay_below_a_megabyte() {
+fn long_recording_stays_below_one_megabyte() {
     assert_small_under_load(2, 600);
 }
 
 #[test]
-fn a_script_replays_to_the_same_event_hash() {
+fn saved_script_replays_to_same_hash() {
     let commands = format!(
         "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; advance 3s; goto 12s; get a"
     );
@@ -227,7 +227,7 @@ fn a_script_replays_to_the_same_event_hash() {
 }
 
 #[test]
-fn save_says_what_a_script_lacks() {
+fn save_notes_missing_script_inputs() {
     let folder = tempdir().unwrap();
     run(folder.path(), &["--data-dir", "data", "-c", "put a 1; dump a.tsv"]);
     let (_, output) = run(folder.path(), &["--data-dir", "data", "--sync", "always", "-c", "load a.tsv; save a.kvsim"]);
@@ -239,7 +239,7 @@ fn save_says_what_a_script_lacks() {
 }
 
 #[test]
-fn no_file_is_overwritten_or_misplaced() {
+fn save_rejects_existing_or_invalid_paths() {
     let folder = tempdir().unwrap();
     let old = folder.path().join("old.html");
     fs::write(&old, "old").unwrap();
@@ -264,7 +264,7 @@ fn no_file_is_overwritten_or_misplaced() {
 }
 
 #[test]
-fn values_are_never_markup() {
+fn values_are_escaped_in_markup() {
     let hostile = "</script><script>alert(1)</script><!--";
     let (page, _) = saved("a.html", &["-c", &format!("put '{hostile}' '{hostile}'")]);
     let data = page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0;
@@ -277,7 +277,7 @@ fn values_are_never_markup() {
 }
 
 #[test]
-fn a_picture_is_of_the_last_explain_or_of_the_ring() {
+fn svg_shows_last_explain_or_ring() {
     let (svg, _) = saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
     assert!(svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1, "{svg}");
     for commands in ["stats", "explain get apple; ring", "explain put a 1; back"] {
@@ -286,7 +286,7 @@ fn a_picture_is_of_the_last_explain_or_of_the_ring() {
 }
 
 #[test]
-fn the_command_below_the_picture_of_the_readme_makes_it() {
+fn readme_command_reproduces_ring_svg() {
     let line = include_str!("../README.md").lines().find(|line| line.contains("--save ring.svg")).unwrap();
     let [flags, commands, _] = line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..] else {
         panic!("{line}")
@@ -296,7 +296,7 @@ fn the_command_below_the_picture_of_the_readme_makes_it() {
 }
 
 #[test]
-fn each_chapter_is_a_recording() {
+fn each_chapter_gets_own_recording() {
     let folder = tempdir().unwrap();
     let path = folder.path().join("two.kvsim");
     fs::write(&path, format!("{LECTURE}# chapter: Two\n# with: --nodes 5\nput a 1  # answers not shown\n")).unwrap();
@@ -309,7 +309,7 @@ fn each_chapter_is_a_recording() {
 }
 
 #[test]
-fn source_runs_a_script_on_this_cluster() {
+fn source_runs_in_current_session() {
     let folder = tempdir().unwrap();
     fs::write(folder.path().join("a"), "# with: --nodes 5\nget a\nput b 2\nsource a\nexit\nput b 3\n").unwrap();
     let (code, output) = run(folder.path(), &["-c", "put a 1; source a; get b; source none; save b.kvsim"]);
@@ -326,7 +326,7 @@ fn source_runs_a_script_on_this_cluster() {
 }
 
 #[test]
-fn the_last_recorded_value_of_a_typed_key_is_the_true_one() {
+fn recording_keeps_final_value_despite_sampling() {
     let pairs: String = (0..600).map(|n| if n == 100 { "apple new ".to_owned() } else { format!("k{n} v ") }).collect();
     for commands in [
         format!("get b; get b; put apple new; {}", "get apple; ".repeat(400)),
@@ -341,13 +341,13 @@ fn the_last_recorded_value_of_a_typed_key_is_the_true_one() {
 }
 
 #[test]
-fn an_open_lesson_does_not_displace_the_users_work() {
+fn save_prefers_session_over_open_lesson() {
     assert!(saved("a.kvsim", &["-c", "put mine 1; lesson 2"]).0.contains("\nput mine 1\n#"));
     assert!(saved("a.kvsim", &["-c", "lesson 2"]).0.contains("\nput apple red"));
 }
 
 #[test]
-fn a_saved_lesson_plays_its_solution_and_says_so() {
+fn saved_lesson_includes_solution_with_note() {
     let (page, output) = saved("a.html", &["lesson", "5"]);
     assert!(page.contains("left is hidden by right") && output.contains("the page has the solutions"), "{output}");
 }
@@ -369,7 +369,7 @@ fn overwriting_keeps_links_and_permissions() {
 const COMPARE: &str = "compare --preset lnkd-disk --trials 2000";
 
 #[test]
-fn findings_are_saved_by_the_program_and_at_the_prompt() {
+fn analysis_saves_from_cli_and_prompt() {
     let words: Vec<_> = COMPARE.split(' ').collect();
     let (svg, output) = saved("a.svg", &words);
     assert!(svg.contains("<polyline") && output.contains("saved a.svg"), "{output}");
@@ -385,7 +385,7 @@ fn findings_are_saved_by_the_program_and_at_the_prompt() {
 }
 
 #[test]
-fn the_file_for_findings_is_checked_before_the_work() {
+fn save_path_is_checked_before_analysis() {
     let folder = tempdir().unwrap();
     fs::write(folder.path().join("old.svg"), "old").unwrap();
     fs::write(folder.path().join("lesson.kvsim"), "# A lesson\n\ncompare --save a.svg\n").unwrap();

@@ -47,7 +47,7 @@ fn run(script: &Path) -> String {
 }
 
 #[test]
-fn every_script_prints_what_it_should() {
+fn scripts_match_golden_output() {
     let bless = std::env::var_os("KVSIM_BLESS").is_some();
     let mut wrong = Vec::new();
     for script in scripts() {
@@ -64,14 +64,14 @@ fn every_script_prints_what_it_should() {
 
 #[test]
 #[ignore = "long: .ci/long has it"]
-fn the_same_script_prints_the_same_bytes() {
+fn script_output_is_deterministic() {
     for script in scripts() {
         assert_eq!(run(&script), run(&script), "{}", script.display());
     }
 }
 
 #[test]
-fn every_script_says_what_to_look_at() {
+fn scripts_start_with_comment() {
     assert!(!scripts().is_empty());
     for script in scripts() {
         let text = fs::read_to_string(&script).expect("a script");

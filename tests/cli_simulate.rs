@@ -1,4 +1,4 @@
-//! `kvsim simulate`: what it says, in text and JSON, and what it refuses.
+//! `kvsim simulate`: its text and JSON output, and invalid arguments.
 
 #![cfg(feature = "cli")]
 
@@ -12,7 +12,7 @@ fn simulate(flags: &str) -> (Option<i32>, String, String) {
 }
 
 #[test]
-fn a_campaign_tells_what_it_did() {
+fn campaign_prints_summary() {
     let (code, out, said) = simulate("--seeds 1..5 --ops 100");
     assert_eq!((code, said.as_str()), (Some(0), ""), "{out}");
     for line in
@@ -26,7 +26,7 @@ fn a_campaign_tells_what_it_did() {
 }
 
 #[test]
-fn one_seed_can_be_played_alone() {
+fn seed_flag_runs_single_seed() {
     let (code, out, said) = simulate("--seed 3 --ops 50 --nodes 4 --profile network --format json");
     assert_eq!((code, said.as_str()), (Some(0), ""));
     let summary = parsed(out.trim_end());
@@ -38,14 +38,14 @@ fn one_seed_can_be_played_alone() {
 }
 
 #[test]
-fn a_campaign_ends_after_its_duration() {
+fn campaign_stops_after_duration() {
     let (code, out, _) = simulate("--for 200ms --ops 10 --format json");
     assert_eq!(code, Some(0));
     assert!(parsed(out.trim_end())["seeds"].as_u64().unwrap() < 1_000, "{out}");
 }
 
 #[test]
-fn what_makes_no_campaign_is_refused() {
+fn invalid_arguments_are_rejected() {
     for (flags, why) in [
         ("--seeds 5..5", "A..B"),
         ("--seeds five", "A..B"),
@@ -67,7 +67,7 @@ fn what_makes_no_campaign_is_refused() {
     }
 }
 
-/// One node has nobody to recover from, and of two nodes only one votes.
+/// A single node has no replica to recover from. With two nodes, only one votes.
 #[test]
 fn smallest_clusters_pass_campaigns() {
     for nodes in [1, 2] {

@@ -1,4 +1,5 @@
-//! The server of `kvsim ui`, asked as the page asks it. `.ci/page` tests the page itself in a browser.
+//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/page` tests the page itself in a
+//! browser.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -101,7 +102,7 @@ impl Drop for Ui {
 }
 
 #[test]
-fn only_its_own_page_is_answered() {
+fn foreign_requests_and_file_commands_are_rejected() {
     let mut ui = Ui::start(&[]);
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
@@ -129,7 +130,7 @@ fn only_its_own_page_is_answered() {
 }
 
 #[test]
-fn updates_add_up_to_the_recording() {
+fn streamed_updates_match_recording() {
     let mut ui = Ui::start(&[concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"), "--save", "a.jsonl"]);
     for line in ["clients 5 --for 200ms; advance 50ms", "advance 1s", "kill node1", "back", "'open"] {
         ui.run(line);
@@ -139,14 +140,14 @@ fn updates_add_up_to_the_recording() {
 }
 
 #[test]
-fn closing_the_terminal_saves_the_session() {
+fn sighup_saves_session() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.run("put a 1");
     assert!(ui.end_by(Signal::HUP, "a.kvsim").contains("\nput a 1\n"));
 }
 
 #[test]
-fn a_session_with_running_time_remains_a_script() {
+fn realtime_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.post("/speed", "10");
     for line in ["clients 2 --for 100ms", "kill node1", "put a 1"] {
@@ -164,7 +165,7 @@ fn a_session_with_running_time_remains_a_script() {
 }
 
 #[test]
-fn each_lesson_refuses_a_wrong_solution_and_takes_a_right_one() {
+fn lessons_accept_only_correct_solutions() {
     let mut ui = Ui::start(&[]);
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
         assert_eq!(ui.run(&format!("lesson {number}"))["lesson"], "question");

@@ -1,5 +1,5 @@
-//! The simulated cluster as its users meet it: growing and shrinking under load, nodes that die and return, crashes of
-//! the whole, reopening, and runs that repeat. All in virtual time; a failing seed replays alone.
+//! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and determinism. All run
+//! in virtual time. A failing seed can be replayed alone.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]

@@ -1,4 +1,4 @@
-//! One script on a simulated cluster and on a live one, of four nodes each: they answer the same.
+//! Runs one script on a simulated cluster and on a live cluster of four nodes, and compares the results.
 //!
 //! What is different by nature is not compared: versions and times, who answered first, what a log or a cache holds, and
 //! the epochs that joins have taken.
@@ -36,7 +36,7 @@ const APART: [&str; 17] = [
 ];
 
 #[test]
-fn live_nodes_answer_as_simulated_ones_do() {
+fn live_json_output_matches_simulation() {
     let simulated = kvsim(&["run", SCRIPT, "--nodes", "4", "--format", "json"]);
     let mut world = World::new();
     let nodes = world.cluster_of(&["node1", "node2", "node3", "node4"]);
@@ -56,7 +56,7 @@ fn live_nodes_answer_as_simulated_ones_do() {
 }
 
 #[test]
-fn live_nodes_use_the_words_of_the_prompt() {
+fn live_text_output_matches_simulation() {
     let commands =
         "put a 1; get a; get b; exists a; mput b 2 c 3; mget a d; del a; del a; keys; count; where a; keys --node x";
     let mut world = World::new();

@@ -1,5 +1,5 @@
-//! The rows of what has to be tried so and so often, each with its count: every crash point, damage to logs, kills of the
-//! real program, hostile input. A row that comes to fewer than it has to fails, however well each of its tries went.
+//! Stress tests, each with a minimum number of runs: crash points, log damage, real kills and hostile input. A test
+//! that falls short of its minimum fails, even if every run passed.
 //!
 //! A plain run is the column for every change. `KVSIM_PROVE=hour` asks for the other one: in a release build, and one
 //! row after the other (`.ci/prove hour`). What is tried is the same each time: every part of a row draws from a

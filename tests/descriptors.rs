@@ -1,4 +1,4 @@
-//! Idle clients of a server whose system allows few open files.
+//! Tests that idle clients cannot use up the file descriptors of a server with a low `ulimit -n`.
 
 #![cfg(all(target_os = "linux", feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]

@@ -15,7 +15,7 @@ mod visits;
 const DIRECTORY: &str = "KVSIM_TEST_VISITS_DIRECTORY";
 
 #[test]
-fn visits_are_counted_through_a_kill() {
+fn visit_count_survives_kill() {
     let directory = tempfile::tempdir().unwrap();
     let (mut program, mut lines) = start(directory.path());
     assert_eq!(next_number(&mut lines, " visits before"), 0);

@@ -1,5 +1,5 @@
-//! The bugs of `tests/planted/bugs.rs`, each planted and caught: by the check that is named for it, which is silent on the same
-//! seeds where the bug is not there. Started by `.ci/planted`, which makes the build that has them.
+//! Checks that each bug of `tests/planted/bugs.rs` is caught by its named check, and that the same seeds pass without
+//! the bug. `.ci/planted` builds the program with the bugs and runs this test.
 //!
 //! A bug of the cluster is looked for by the campaign, seed by seed from several starts, until its check speaks; where too
 //! much would have to come together for it, in a [scene](scenes). One that no cluster can meet (its segments never roll,
@@ -103,46 +103,36 @@ fn search(bug: Bug) -> Search {
         Bug::B06 => runs(Profile::Membership, 300, 1_000),
         Bug::B08 => runs(Profile::Network, 100, 20),
         Bug::B09 => runs(Profile::Network, 200, 50),
-        Bug::B10 => {
-            Search::Test("storage::store::tests::merging::a_tombstone_outlives_a_merge_without_the_oldest_segment")
-        }
+        Bug::B10 => Search::Test("storage::store::tests::merging::partial_merge_keeps_tombstone"),
         Bug::B12 => runs(Profile::Skew, 300, 400),
         Bug::B14 => scene(scenes::long_dead),
         Bug::B15 => scene(scenes::late_hint),
         Bug::B17 => runs(Profile::Network, 200, 50),
-        Bug::B18 => {
-            Search::Test("storage::store::tests::contract::merging_versions_is_commutative_associative_and_idempotent")
-        }
+        Bug::B18 => Search::Test("storage::store::tests::contract::puts_converge_in_any_order"),
         Bug::B19 => runs(Profile::Skew, 300, 200),
         Bug::B21 => runs(Profile::Disk, 300, 600),
         Bug::B22 => runs(Profile::Network, 200, 50),
         Bug::B23 => scene(scenes::lost_tail),
         Bug::B25 => runs(Profile::Disk, 300, 200),
-        Bug::B27 => {
-            Search::Test("storage::log::tests::after_a_failed_sync_nothing_is_acknowledged_and_nothing_retried")
-        }
-        Bug::B28 => Search::Test("storage::recovery::tests::a_closed_segment_cut_at_any_byte_is_refused"),
-        Bug::B29 => {
-            Search::Test("storage::log::tests::crash::a_crash_at_any_step_leaves_a_prefix_that_holds_what_was_promised")
-        }
-        Bug::B30 => Search::Test("storage::recovery::tests::recovery_can_die_at_any_step"),
+        Bug::B27 => Search::Test("storage::log::tests::failed_sync_is_never_retried"),
+        Bug::B28 => Search::Test("storage::recovery::tests::truncated_closed_segment_is_refused"),
+        Bug::B29 => Search::Test("storage::log::tests::crash::crash_keeps_durable_prefix"),
+        Bug::B30 => Search::Test("storage::recovery::tests::recovery_survives_repeated_crashes"),
         Bug::B33 => runs(Profile::Network, 200, 50),
         Bug::B34 => scene(scenes::noise),
-        Bug::B35 => Search::Test("protocol::membership::tests::a_slow_observer_accuses_nobody"),
+        Bug::B35 => Search::Test("protocol::membership::tests::paused_observer_does_not_suspect_peers"),
         Bug::B36 => runs(Profile::Disk, 300, 200),
         Bug::L01 => runs(Profile::Network, 200, 50),
         Bug::L02 | Bug::L03 => runs(Profile::Network, 100, 20),
         Bug::L04 => runs(Profile::Network, 200, 50),
-        Bug::L05 => {
-            Search::Test("storage::recovery::tests::a_flipped_bit_is_refused_or_cut_as_the_records_behind_it_say")
-        }
-        Bug::L06 => Search::Test("storage::record::tests::a_length_is_checked_before_it_is_believed"),
+        Bug::L05 => Search::Test("storage::recovery::tests::bit_flip_is_truncated_unless_synced"),
+        Bug::L06 => Search::Test("storage::record::tests::invalid_length_is_rejected"),
         Bug::L07 => runs(Profile::Network, 100, 20),
         Bug::L08 => Search::Runs(Runs { name: "network twice", kind: Kind::Twice(Profile::Network, 100), most: 20 }),
         Bug::L09 => runs(Profile::Network, 200, 50),
         Bug::L10 => runs(Profile::Disk, 300, 400),
         Bug::L11 => runs(Profile::Disk, 300, 400),
-        Bug::L12 => Search::Test("node::tests::what_has_expired_or_was_deleted_is_given_back"),
+        Bug::L12 => Search::Test("node::tests::expired_and_deleted_keys_are_purged"),
         Bug::L13 => Search::Test("protocol::operation::tests::scripts::get_quorum"),
         Bug::L14 => scene(scenes::late_commit),
         Bug::L15 | Bug::L16 | Bug::L19 | Bug::L20 | Bug::L25 => runs(Profile::Network, 200, 400),
@@ -150,7 +140,7 @@ fn search(bug: Bug) -> Search {
         Bug::L41 | Bug::L42 => runs(Profile::Skew, 300, 400),
         Bug::L40 => runs(Profile::Network, 300, 400),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
-        Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_the_others"),
+        Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_peers"),
         Bug::L31 => runs(Profile::Disk, 300, 400),
         Bug::L32 => Search::Test("node::tests::recovery::lost_acknowledgement_does_not_count_after_restore"),
         Bug::L23 => runs(Profile::Membership, 300, 200),

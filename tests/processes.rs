@@ -1,4 +1,4 @@
-//! `kvsim node`: real processes on real files, asked over HTTP as curl would.
+//! Tests `kvsim node` over HTTP, with real processes and real files.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -12,7 +12,7 @@ pub(crate) mod world;
 use world::{Node, SmallDisk, World, get, put};
 
 #[test]
-fn three_nodes_are_a_cluster_and_any_of_them_answers() {
+fn any_node_serves_any_key() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     for (number, node) in nodes.iter().enumerate() {
@@ -31,9 +31,9 @@ fn three_nodes_are_a_cluster_and_any_of_them_answers() {
     assert!(leaders.iter().all(|leader| leader.is_string() && *leader == leaders[0]), "{leaders:?}");
 }
 
-/// With two copies of three a quorum goes on; and whoever returns has what it missed.
+/// Two of three replicas still form a quorum while the node is down.
 #[test]
-fn a_node_that_is_killed_is_done_without_and_mended_when_it_returns() {
+fn killed_node_catches_up_after_restart() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let acknowledged = world.put_all(&nodes, "before", 300);
@@ -58,7 +58,7 @@ fn a_node_that_is_killed_is_done_without_and_mended_when_it_returns() {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_when_all_are_killed() {
+fn acknowledged_writes_survive_killing_all_nodes() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let acknowledged = world.put_all(&nodes, "key", 500);
@@ -71,7 +71,7 @@ fn nothing_acknowledged_is_lost_when_all_are_killed() {
     }
 }
 
-/// A repair may begin at the leader before the end of the one before it is handled.
+/// The leader may start a repair before it has handled the end of the previous one.
 #[test]
 fn overlapping_repairs_get_their_own_answers() {
     let mut world = World::new();
@@ -83,9 +83,9 @@ fn overlapping_repairs_get_their_own_answers() {
     });
 }
 
-/// A node that has just started knows no leader, and for a moment there is none.
+/// After a restart no node knows a leader, so the command has to wait for an election.
 #[test]
-fn a_command_waits_for_an_election() {
+fn repair_succeeds_after_full_restart() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     nodes.iter().for_each(|node| world.kill(*node));
@@ -94,9 +94,9 @@ fn a_command_waits_for_an_election() {
     world.until("it is repaired", || world::done(nodes[2], "/repair"));
 }
 
-/// Two of three come back at other ports, and nobody tells them where the other is.
+/// Two of three nodes restart on new ports. Neither is given the other's new address.
 #[test]
-fn nodes_that_have_moved_find_each_other() {
+fn moved_nodes_find_each_other() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     assert_eq!(put(nodes[0], "key", "value"), 200);
@@ -118,7 +118,7 @@ fn nodes_that_have_moved_find_each_other() {
 
 /// Both nodes have moved, so only `--join` can bring them together. The contact starts second.
 #[test]
-fn silent_contact_is_asked_again() {
+fn join_retries_unreachable_contact() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     nodes.iter().for_each(|node| world.kill(*node));
@@ -130,7 +130,7 @@ fn silent_contact_is_asked_again() {
 }
 
 #[test]
-fn another_cluster_at_the_address_of_a_member_is_not_that_member() {
+fn foreign_node_at_member_address_is_detected() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     assert_eq!(put(nodes[0], "key", "value"), 200);
@@ -151,7 +151,7 @@ fn another_cluster_at_the_address_of_a_member_is_not_that_member() {
 }
 
 #[test]
-fn a_copy_of_a_directory_does_not_run_beside_its_node() {
+fn copied_directory_cannot_start_duplicate_node() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     let copy = world::free_port();
@@ -189,7 +189,7 @@ fn a_copy_of_a_directory_does_not_run_beside_its_node() {
 }
 
 #[test]
-fn a_member_does_not_return_through_another_cluster() {
+fn member_cannot_join_another_cluster() {
     let mut world = World::new();
     let (node, other) = (world.cluster(1)[0], world.cluster(1)[0]);
     world.terminate(node);
@@ -213,7 +213,7 @@ fn join_with_foreign_address_is_refused() {
 }
 
 #[test]
-fn a_graceful_end_is_told_and_synced() {
+fn graceful_shutdown_is_noticed_and_keeps_data() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     assert_eq!(put(nodes[0], "key", "value"), 200);
@@ -228,8 +228,9 @@ fn a_graceful_end_is_told_and_synced() {
     world.until("it is back", || get(nodes[1], "key").filter(|value| value == "value"));
 }
 
+/// A failed join also leaves no data directory behind.
 #[test]
-fn what_cannot_start_says_why_and_changes_nothing() {
+fn startup_errors_report_their_codes() {
     let mut world = World::new();
     let nodes = world.cluster(1);
     let in_use = world.refused(nodes[0].port, &[]);
@@ -252,7 +253,7 @@ fn what_cannot_start_says_why_and_changes_nothing() {
 }
 
 #[test]
-fn who_has_left_is_not_taken_for_a_member() {
+fn removed_node_exits_and_cannot_restart() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     world.says(nodes[1], "not serving: KV-E203 the node is not in the ring yet");
@@ -273,7 +274,7 @@ fn who_has_left_is_not_taken_for_a_member() {
 }
 
 #[test]
-fn an_operator_compares_lists_and_clears() {
+fn repair_keys_and_clear_work_over_http() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let keys = world.put_all(&nodes, "key", 20);
@@ -303,7 +304,7 @@ fn an_operator_compares_lists_and_clears() {
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_join_that_is_called_off_is_asked_for_again() {
+fn aborted_join_is_retried() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let keys = world.put_all(&nodes, "key", 200);
@@ -331,7 +332,7 @@ fn a_join_that_is_called_off_is_asked_for_again() {
 }
 
 #[test]
-fn a_node_that_is_alone_goes_on_with_what_is_left_of_its_log() {
+fn recover_alone_serves_intact_log_prefix() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     assert_eq!(world.put_all(&[node], "key", 20).len(), 20);
@@ -357,7 +358,7 @@ fn a_node_that_is_alone_goes_on_with_what_is_left_of_its_log() {
 }
 
 #[test]
-fn a_log_that_has_lost_the_ring_is_not_that_of_who_has_left() {
+fn lost_topology_is_not_mistaken_for_removal() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     assert_eq!(put(node, "key", "v"), 200);
@@ -371,7 +372,7 @@ fn a_log_that_has_lost_the_ring_is_not_that_of_who_has_left() {
 }
 
 #[test]
-fn a_node_returns_on_a_full_disk_and_can_be_read() {
+fn full_disk_restart_is_read_only() {
     let Some(disk) = SmallDisk::mount(1) else {
         println!("skipped: a small disk cannot be mounted here");
         return;

@@ -1,6 +1,5 @@
-//! The README and the guide say what the program says: their transcripts are played again, their lists of commands and
-//! flags are made of the definitions that the program runs by, the error codes are those of the source, and links lead
-//! somewhere. `KVSIM_BLESS=1` writes the played and the made parts anew.
+//! Checks the README and the guide against the program: transcripts, generated lists of commands and flags, error
+//! codes, and links. `KVSIM_BLESS=1` rewrites the transcripts and the lists.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
@@ -17,7 +16,7 @@ use kvsim::guide;
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 #[test]
-fn the_pages_say_what_the_program_says() {
+fn transcripts_and_lists_are_up_to_date() {
     let mut names = BTreeSet::new();
     for path in pages() {
         let page = text(&path);
@@ -35,7 +34,7 @@ fn the_pages_say_what_the_program_says() {
 }
 
 #[test]
-fn the_readme_is_short_and_the_guide_fits_a_terminal() {
+fn docs_fit_size_limits() {
     assert!(text(&readme()).len() <= 15_000);
     assert_eq!(guide::PAGES.len() + 1, pages().len(), "each page is one of the guide's");
     for path in pages().into_iter().filter(|path| *path != readme()) {
@@ -65,7 +64,7 @@ fn every_error_code_is_explained_once() {
 }
 
 #[test]
-fn every_file_that_is_named_is_there() {
+fn referenced_files_exist() {
     let mut named = 0;
     for path in pages() {
         let page = text(&path);
@@ -85,7 +84,7 @@ fn every_file_that_is_named_is_there() {
 }
 
 #[test]
-fn every_invariant_of_check_is_explained() {
+fn checked_invariants_are_documented() {
     let output =
         Command::new(env!("CARGO_BIN_EXE_kvsim")).args(["-c", "put a 1; check --all"]).output().expect("the program");
     let printed = String::from_utf8(output.stdout).expect("text");

@@ -1,5 +1,5 @@
-//! `kvsim serve` under programs that no one here wrote: redis-cli, redis-benchmark, redis-py, django-redis,
-//! ioredis and node-redis.
+//! Tests `kvsim serve` with third-party clients: redis-cli, redis-benchmark, redis-py, django-redis, ioredis and
+//! node-redis.
 //!
 //! What they assert is what Redis 7 does, and where redis-server is installed they are run on it too. A program that is
 //! not installed is skipped, and that is said; with `KVSIM_CLIENTS=all` it fails its test. `.ci/clients` installs all.
@@ -72,9 +72,9 @@ fn node_redis() {
     }
 }
 
-/// The example of the guide.
+/// Runs the example from the guide.
 #[test]
-fn an_application_test_in_python() {
+fn python_application_example_passes() {
     let Some(python) = python() else { return };
     let mut command = Command::new(&python);
     command.arg(Path::new(ROOT).join("examples/application_test.py"));

@@ -1,4 +1,4 @@
-//! `kvsim serve --http`: the cluster behind the Redis protocol, asked by HTTP besides.
+//! Tests `kvsim serve --http`, which serves one cluster over both HTTP and the Redis protocol.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -152,7 +152,7 @@ impl Redis {
     }
 }
 
-fn a_value_is_stored_read_and_deleted(server: &Server) {
+fn put_get_delete_round_trip(server: &Server) {
     let http = server.http();
     let absent = http.get("apple");
     assert_eq!((absent.status, &absent.json()["message"]), (404, &json!("key not found: apple")));
@@ -173,7 +173,7 @@ fn a_value_is_stored_read_and_deleted(server: &Server) {
     }
 }
 
-fn an_answer_names_who_has_voted(server: &Server) {
+fn response_headers_list_replicas_and_acks(server: &Server) {
     let http = server.http();
     for answer in [http.put("k", "v"), http.get("k"), http.get("absent"), http.ask("DELETE", "/kv/k", b"")] {
         let [replicas, acks] = ["kvsim-replicas", "kvsim-acks"].map(|name| answer.field(name).split(','));
@@ -184,7 +184,7 @@ fn an_answer_names_who_has_voted(server: &Server) {
     }
 }
 
-fn a_value_goes_when_its_time_is_over(server: &Server) {
+fn value_expires_after_ttl(server: &Server) {
     let http = server.http();
     assert_eq!(http.ask("PUT", "/kv/short?ttl=300ms", b"v").status, 200);
     assert_eq!(http.ask("PUT", "/kv/long?ttl=1h", b"v").status, 200);
@@ -194,7 +194,7 @@ fn a_value_goes_when_its_time_is_over(server: &Server) {
 }
 
 #[test]
-fn what_is_not_for_a_cluster_in_one_process_is_refused() {
+fn unsupported_http_requests_are_rejected() {
     let server = Server::with(&["--fast", "--max-value", "10"]);
     let http = server.http();
     for (method, path, status) in [
@@ -214,7 +214,7 @@ fn what_is_not_for_a_cluster_in_one_process_is_refused() {
     assert_eq!(http.ask("PUT", "/kv/k", b"1234567890").status, 200);
 }
 
-fn both_entrances_see_the_same(server: &Server) {
+fn http_and_redis_share_data(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     assert_eq!(redis.ask(&["SET", "a", "by redis"]), "OK");
     assert_eq!(http.get("a").text(), "by redis");
@@ -224,7 +224,7 @@ fn both_entrances_see_the_same(server: &Server) {
     assert_eq!(redis.ask(&["GET", "a"]), "nil");
 }
 
-fn a_write_by_http_changes_a_watched_key(server: &Server) {
+fn http_write_aborts_watching_transaction(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     for (key, is_written) in [("came-and-went", true), ("never-there", false)] {
         assert_eq!(redis.ask(&["WATCH", key]), "OK");
@@ -240,8 +240,8 @@ fn a_write_by_http_changes_a_watched_key(server: &Server) {
     }
 }
 
-/// Two who take turns at one key, each by both entrances, while others write what they like.
-fn what_one_entrance_has_acknowledged_the_other_shows_at_once(server: &Server) {
+/// Two clients each alternate between HTTP and Redis on their own key, while other clients write other keys.
+fn acknowledged_writes_are_visible_across_protocols(server: &Server) {
     let is_over = &AtomicBool::new(false);
     thread::scope(|scope| {
         for noise in 0..2 {
@@ -275,8 +275,8 @@ fn what_one_entrance_has_acknowledged_the_other_shows_at_once(server: &Server) {
     });
 }
 
-/// A counter that only grows, by whatever entrance it is looked at.
-fn who_reads_a_counter_by_http_sees_all_that_was_counted(server: &Server) {
+/// The counter never decreases for a reader.
+fn http_reads_see_acknowledged_increments(server: &Server) {
     let counted = &AtomicU64::new(0);
     let is_over = &AtomicBool::new(false);
     server.http().put("counter", "0");
@@ -313,7 +313,7 @@ fn who_reads_a_counter_by_http_sees_all_that_was_counted(server: &Server) {
     assert_eq!(server.redis().ask(&["INCR", "counter"]), "1001");
 }
 
-fn all_keys_are_deleted(server: &Server) {
+fn clear_deletes_all_keys(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     (0..25).for_each(|number| drop(redis.ask(&["SET", &format!("k{number}"), "v"])));
     let cleared = http.ask("POST", "/clear", b"");
@@ -323,7 +323,7 @@ fn all_keys_are_deleted(server: &Server) {
     assert_eq!(redis.ask(&["GET", "k1"]), "again");
 }
 
-fn it_shows_itself(server: &Server) {
+fn serves_health_metrics_and_keys(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     assert_eq!((http.ask("GET", "/healthz", b"").status, http.ask("GET", "/healthz", b"").text()), (200, "ok\n"));
     (0..25).for_each(|number| drop(redis.ask(&["SET", &format!("k{number}"), "v"])));
@@ -348,7 +348,7 @@ fn it_shows_itself(server: &Server) {
 }
 
 #[cfg(unix)]
-fn it_stops_when_the_requests_under_way_are_answered(mode: &str) {
+fn shutdown_drains_requests(mode: &str) {
     let directory = tempfile::TempDir::new().unwrap();
     let mut server = Server::in_directory(mode, directory.path());
     let mut under_way = TcpStream::connect(&server.http).unwrap();
@@ -371,9 +371,9 @@ fn it_stops_when_the_requests_under_way_are_answered(mode: &str) {
     assert_eq!(server.http().get("late").text(), "1234567890");
 }
 
-/// And the load that it has set to work ends, which nobody else could end.
+/// The load that the command started must stop too, because no other client can stop it.
 #[test]
-fn who_closes_the_connection_is_gone_though_an_operators_command_goes_on() {
+fn disconnect_cancels_running_kvsim_command() {
     let server = Server::start("--realtime");
     let mut operator = server.redis();
     operator.send(&["KVSIM", "clients", "2", "--for", "1h"]);
@@ -389,10 +389,10 @@ fn who_closes_the_connection_is_gone_though_an_operators_command_goes_on() {
     });
 }
 
-/// Whoever starts it may stop it as soon as it says that it is there.
+/// The signal handlers must be installed before the server prints its address.
 #[cfg(unix)]
 #[test]
-fn it_ends_in_good_order_from_its_first_word_on() {
+fn signal_right_after_startup_exits_cleanly() {
     use rustix::process::{Pid, Signal, kill_process};
     for attempt in 0..40 {
         let mut server = Server::start(if attempt % 2 == 0 { "--fast" } else { "--realtime" });
@@ -417,20 +417,20 @@ macro_rules! of_both {
 }
 
 of_both! {
-    a_value_is_stored_read_and_deleted
-    an_answer_names_who_has_voted
-    a_value_goes_when_its_time_is_over
-    both_entrances_see_the_same
-    a_write_by_http_changes_a_watched_key
-    what_one_entrance_has_acknowledged_the_other_shows_at_once
-    who_reads_a_counter_by_http_sees_all_that_was_counted
-    all_keys_are_deleted
+    put_get_delete_round_trip
+    response_headers_list_replicas_and_acks
+    value_expires_after_ttl
+    http_and_redis_share_data
+    http_write_aborts_watching_transaction
+    acknowledged_writes_are_visible_across_protocols
+    http_reads_see_acknowledged_increments
+    clear_deletes_all_keys
     it_shows_itself
-    the_cluster_is_seen_and_changed
-    no_client_opens_a_file_of_the_server
+    admin_routes_show_and_change_cluster
+    clients_cannot_open_server_files
 }
 
-/// It is also the trial of this error's hint: see `tests/cli_hints.rs`.
+/// Also tests the hint of this error. See `tests/cli_hints.rs`.
 #[test]
 fn e143_members_need_realtime_server() {
     let members = Server::start("--realtime").page("members");
@@ -441,7 +441,7 @@ fn e143_members_need_realtime_server() {
 }
 
 #[test]
-fn a_name_is_a_name_whatever_is_in_it() {
+fn node_label_cannot_inject_commands() {
     let server = Server::start("--fast");
     for label in ["--force", "node1;%20clear%20--data%20--yes", "%22", "node1%20--force", "%23", "%0a"] {
         let refused = server.http().ask("POST", &format!("/members/{label}/remove"), b"");
@@ -451,18 +451,18 @@ fn a_name_is_a_name_whatever_is_in_it() {
 
 #[cfg(unix)]
 #[test]
-fn it_stops_when_the_requests_under_way_are_answered_fast() {
-    it_stops_when_the_requests_under_way_are_answered("--fast");
+fn fast_shutdown_drains_requests() {
+    shutdown_drains_requests("--fast");
 }
 
 #[cfg(unix)]
 #[test]
-fn it_stops_when_the_requests_under_way_are_answered_in_real_time() {
-    it_stops_when_the_requests_under_way_are_answered("--realtime");
+fn realtime_shutdown_drains_requests() {
+    shutdown_drains_requests("--realtime");
 }
 
-/// Neither alone, nor in the company of others, nor in a transaction.
-fn no_client_opens_a_file_of_the_server(server: &Server) {
+/// The command is rejected alone, among other statements, and inside a transaction.
+fn clients_cannot_open_server_files(server: &Server) {
     let folder = tempfile::tempdir().unwrap();
     let path = |name| folder.path().join(name).to_str().unwrap().to_owned();
     std::fs::write(path("pairs"), "secret\tvalue\n").unwrap();
@@ -485,8 +485,8 @@ fn no_client_opens_a_file_of_the_server(server: &Server) {
     assert_eq!(redis.ask(&["GET", "secret"]), "nil");
 }
 
-/// The pages are what the prompt's commands say, and so is what comes of a change.
-fn the_cluster_is_seen_and_changed(server: &Server) {
+/// The routes return the JSON of the corresponding prompt commands.
+fn admin_routes_show_and_change_cluster(server: &Server) {
     let http = server.http();
     let ids = |page: &Json| -> Vec<String> {
         page.as_array().unwrap().iter().map(|node| node["id"].as_str().unwrap().to_owned()).collect()
@@ -507,7 +507,7 @@ fn the_cluster_is_seen_and_changed(server: &Server) {
 }
 
 #[test]
-fn a_dead_node_is_removed_by_force() {
+fn dead_node_is_removed_by_force() {
     let server = Server::start("--realtime");
     let (http, mut redis) = (server.http(), server.redis());
     assert_eq!(http.ask("DELETE", "/members/node3", b"").status, 200);
@@ -524,8 +524,9 @@ fn a_dead_node_is_removed_by_force() {
     assert!(matches!((refused.status, code.as_str()), (503, "KV-E201") | (504, "KV-E202")), "{}", refused.text());
 }
 
+/// If the address is in use, the server fails before it creates the data directory.
 #[test]
-fn an_address_that_is_taken_is_refused_before_anything_is_begun() {
+fn bad_http_address_fails_startup() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let directory = tempfile::TempDir::new().unwrap();

@@ -101,7 +101,7 @@ fn encoded(request: &Request, generator: &mut Generator) -> Vec<u8> {
 }
 
 #[test]
-fn the_same_requests_have_the_same_replies() {
+fn random_requests_match_redis() {
     let Some(theirs) = Server::redis() else {
         eprintln!("skipped: there is no redis-server to compare with");
         return;
@@ -128,7 +128,7 @@ fn the_same_requests_have_the_same_replies() {
 }
 
 #[test]
-fn who_wants_no_answers_has_none() {
+fn client_reply_off_and_skip_suppress_replies() {
     let servers = [Some(Server::kvsim()), Server::redis()];
     for (server, (pipeline, answers)) in servers.iter().flatten().flat_map(|server| SILENT.map(|each| (server, each))) {
         let mut client = server.connect();
@@ -146,7 +146,7 @@ fn who_wants_no_answers_has_none() {
     }
 }
 
-/// A pipeline that ends with `QUIT`, and one that is cut off.
+/// The server does not run pipelined commands that follow `QUIT`.
 #[test]
 fn quit_closes_as_redis_does() {
     let ours = Server::kvsim();

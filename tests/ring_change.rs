@@ -1,5 +1,5 @@
-//! Ring changes on real replicas over files in memory, message by message: lost, repeated, reordered, and with nodes
-//! that do not answer.
+//! Ring changes on real replicas with in-memory files. Messages are lost, duplicated and reordered, and nodes stop
+//! responding.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on must say so")]
 
@@ -232,7 +232,7 @@ fn copied(moved: &TransferStats) -> u64 {
 }
 
 #[test]
-fn growing_and_shrinking_moves_exactly_the_minimum() {
+fn ring_changes_copy_the_minimum() {
     for copies in [1, 2, 3] {
         let mut world = World::with_nodes(copies, 1);
         world.write(0..1_500, 1);
@@ -253,7 +253,7 @@ fn growing_and_shrinking_moves_exactly_the_minimum() {
 }
 
 #[test]
-fn lost_repeated_and_reordered_messages_change_nothing() {
+fn changes_tolerate_unreliable_network() {
     for seed in 0..20 {
         let mut world = World::with_nodes(3, 3);
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
@@ -273,7 +273,7 @@ fn lost_repeated_and_reordered_messages_change_nothing() {
 }
 
 #[test]
-fn writes_at_every_stage_arrive_at_the_new_owners() {
+fn concurrent_writes_reach_new_owners() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..400, 1);
     let joiner = world.topology.record().next_node;
@@ -290,7 +290,7 @@ fn writes_at_every_stage_arrive_at_the_new_owners() {
 }
 
 #[test]
-fn a_version_that_only_an_old_owner_holds_is_pushed_before_it_is_discarded() {
+fn old_owner_pushes_before_discarding() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..300, 1);
     let joiner = world.topology.record().next_node;
@@ -317,7 +317,7 @@ fn a_version_that_only_an_old_owner_holds_is_pushed_before_it_is_discarded() {
 }
 
 #[test]
-fn a_joiner_that_does_not_answer_leaves_the_old_ring() {
+fn unresponsive_joiner_aborts_join() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..300, 1);
     let before = world.members();
@@ -330,7 +330,7 @@ fn a_joiner_that_does_not_answer_leaves_the_old_ring() {
 }
 
 #[test]
-fn a_survivor_that_does_not_answer_leaves_the_old_ring_without_leftovers() {
+fn unresponsive_receiver_aborts_removal() {
     let mut world = World::with_nodes(2, 4);
     world.write(0..300, 1);
     world.down.insert(NodeId(2));
@@ -339,8 +339,9 @@ fn a_survivor_that_does_not_answer_leaves_the_old_ring_without_leftovers() {
     world.assert_placed(0..300, 1);
 }
 
+/// The joiner copies from a majority of the other replicas. The dead donor hands off its data when it returns.
 #[test]
-fn a_dead_donor_is_replaced_by_a_majority_and_hands_over_when_it_returns() {
+fn join_tolerates_dead_donor() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..400, 1);
     world.down.insert(NodeId(1));
@@ -364,8 +365,9 @@ fn a_dead_donor_is_replaced_by_a_majority_and_hands_over_when_it_returns() {
     world.assert_placed(0..400, 3);
 }
 
+/// A node misses the end of the change that takes its range, and later gains the range back. It must keep its old data.
 #[test]
-fn a_new_owner_that_has_missed_changes_keeps_what_it_held_when_it_was_one_before() {
+fn lagging_node_keeps_regained_range() {
     let mut world = World::with_nodes(1, 2);
     let held = (0..).map(key).find(|key| world.topology.replicas(key.token()).contains(NodeId(1))).unwrap();
     world.put(NodeId(1), &held, 1);
@@ -409,7 +411,7 @@ fn a_new_owner_that_has_missed_changes_keeps_what_it_held_when_it_was_one_before
 }
 
 #[test]
-fn a_dead_node_is_removed_by_force() {
+fn forced_removal_rereplicates_keys() {
     let mut world = World::with_nodes(3, 5);
     world.write(0..400, 1);
     world.down.insert(NodeId(3));
@@ -423,7 +425,7 @@ fn a_dead_node_is_removed_by_force() {
 }
 
 #[test]
-fn dead_nodes_are_removed_together_whatever_majorities_they_were() {
+fn batch_removal_tolerates_lost_majorities() {
     for (copies, nodes, dead) in [(3, 5, [1, 2].as_slice()), (2, 4, &[2, 3]), (3, 5, &[1, 3, 5]), (3, 5, &[1, 2, 3, 5])]
     {
         let mut world = World::with_nodes(copies, nodes);
@@ -448,7 +450,7 @@ fn dead_nodes_are_removed_together_whatever_majorities_they_were() {
 }
 
 #[test]
-fn what_one_survivor_has_all_new_owners_have_afterwards() {
+fn forced_removal_spreads_sole_surviving_version() {
     // Of five copies, and of three on more nodes: the dead were the rest of the quorum.
     for (copies, nodes, dead) in [(5, 5, [1, 2].as_slice()), (5, 7, &[1, 2, 3]), (3, 6, &[2, 5])] {
         let mut world = World::with_nodes(copies, nodes);
@@ -475,7 +477,7 @@ fn what_one_survivor_has_all_new_owners_have_afterwards() {
 }
 
 #[test]
-fn a_dead_node_that_is_not_named_stops_a_removal_where_it_would_take_over() {
+fn unlisted_dead_receiver_aborts_removal() {
     let mut world = World::with_nodes(3, 5);
     world.write(0..200, 1);
     world.down = BTreeSet::from([NodeId(2), NodeId(4)]);
@@ -488,7 +490,7 @@ fn a_dead_node_that_is_not_named_stops_a_removal_where_it_would_take_over() {
 }
 
 #[test]
-fn clearing_drops_everything_and_refuses_what_is_older() {
+fn clear_drops_keys_and_older_writes() {
     let mut world = World::with_nodes(3, 3);
     world.write(0..100, 1);
     world.down.insert(NodeId(2));
@@ -504,7 +506,7 @@ fn clearing_drops_everything_and_refuses_what_is_older() {
 }
 
 #[test]
-fn a_node_that_lost_data_merges_it_back_before_it_answers_reads() {
+fn recovering_node_refuses_reads_until_restored() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..300, 1);
     let node = NodeId(2);
@@ -523,7 +525,7 @@ fn a_node_that_lost_data_merges_it_back_before_it_answers_reads() {
 }
 
 #[test]
-fn a_change_interrupted_at_any_message_is_resumed_to_its_end() {
+fn interrupted_change_resumes_to_completion() {
     for stop in (0..400).step_by(7) {
         let mut world = World::with_nodes(3, 3);
         world.write(0..200, 1);
@@ -558,7 +560,7 @@ fn a_change_interrupted_at_any_message_is_resumed_to_its_end() {
 }
 
 #[test]
-fn a_reply_that_must_be_synced_says_so() {
+fn replies_wait_for_fence_sync() {
     let mut world = World::with_nodes(3, 1);
     let record = kvsim::internals::topology::TopologyRecord {
         epoch: kvsim::internals::types::Epoch(world.topology.epoch().0 + 1),
@@ -576,10 +578,9 @@ fn a_reply_that_must_be_synced_says_so() {
     assert_eq!(replica.stage(world.now, &read).unwrap().durability, Durability::None);
 }
 
-/// REP-2, and KV-7 as far as replicas go: a version that was deleted for good is refused by every owner, also by one that
-/// came to own it since.
+/// REP-2, and KV-7 at the replicas: every owner rejects a purged version, including owners that gained the range later.
 #[test]
-fn repair_makes_owners_equal_and_what_was_deleted_does_not_come_back() {
+fn repair_converges_without_resurrecting_deletes() {
     for seed in 0..20 {
         let mut world = World::with_nodes(3, 4);
         world.write(0..200, 1);
@@ -613,9 +614,9 @@ fn repair_makes_owners_equal_and_what_was_deleted_does_not_come_back() {
     }
 }
 
-/// A disk put back from the past brings what was deleted since, and has not the floor that says so.
+/// A disk from a backup has keys that were deleted since, and lacks the floor that hides them.
 #[test]
-fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
+fn repair_drops_deleted_keys_from_backup() {
     for seed in 0..20 {
         let mut world = World::with_nodes(3, 3);
         world.write(0..30, 1);
@@ -659,7 +660,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
 }
 
 #[test]
-fn no_floor_is_raised_where_an_owner_is_away() {
+fn down_owner_blocks_floor_raise() {
     let mut world = World::with_nodes(3, 3);
     let deleted = Entry { value: None, ..entry(2) };
     world.write(0..5, 1);
@@ -681,7 +682,7 @@ fn no_floor_is_raised_where_an_owner_is_away() {
 }
 
 #[test]
-fn no_floor_is_raised_if_an_owner_dies_during_the_repair() {
+fn owner_death_during_repair_blocks_floor_raise() {
     let mut world = World::with_nodes(3, 3);
     world.ask(NodeId(1), &key(0), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Promise { .. })));
@@ -691,7 +692,7 @@ fn no_floor_is_raised_if_an_owner_dies_during_the_repair() {
 }
 
 #[test]
-fn collecting_garbage_raises_floors_without_a_comparison() {
+fn gc_raises_floors_without_digests() {
     let mut world = World::with_nodes(3, 3);
     let change = RingChange::collect_garbage(Arc::clone(&world.topology), Time(5), world.now);
     let ChangeOutcome::Complete(moved) = world.drive(change, |_, _| {}) else { panic!("not complete") };
@@ -700,7 +701,7 @@ fn collecting_garbage_raises_floors_without_a_comparison() {
 }
 
 #[test]
-fn a_joiner_that_dies_while_it_copies_leaves_the_old_ring() {
+fn joiner_death_during_copy_aborts_join() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..100, 1);
     world.dies_at = Some((NodeId(5), |request| matches!(request, Request::Absorb { .. })));
@@ -709,7 +710,7 @@ fn a_joiner_that_dies_while_it_copies_leaves_the_old_ring() {
 }
 
 #[test]
-fn a_bare_majority_of_new_owners_is_enough_to_retire_the_old_ones() {
+fn retiring_needs_only_majority_of_new_owners() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..100, 1);
     world.dies_at = Some((NodeId(1), |request| matches!(request, Request::Confirm { .. })));
@@ -719,7 +720,7 @@ fn a_bare_majority_of_new_owners_is_enough_to_retire_the_old_ones() {
 }
 
 #[test]
-fn a_joiner_does_not_rely_on_a_donor_that_lost_data() {
+fn joiner_does_not_trust_recovering_donor() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..100, 1);
     world.replicas[&NodeId(2)].store().discard(world.topology.epoch(), &[TokenRange::ALL]).unwrap();
@@ -730,7 +731,7 @@ fn a_joiner_does_not_rely_on_a_donor_that_lost_data() {
 }
 
 #[test]
-fn an_aborted_change_names_the_silent_node_that_it_needed() {
+fn abort_names_the_required_node() {
     let mut world = World::with_nodes(1, 2);
     let joiner = Member { id: NodeId(3), label: "n3".into(), vnodes: 1 };
     let change = RingChange::new(Arc::clone(&world.topology), Change::Add(joiner), world.now);
@@ -740,7 +741,7 @@ fn an_aborted_change_names_the_silent_node_that_it_needed() {
 }
 
 #[test]
-fn a_resumed_change_does_not_count_keys_that_had_arrived() {
+fn resumed_change_does_not_count_existing_keys() {
     let mut world = World::with_nodes(3, 4);
     let begun = RingChange::new(Arc::clone(&world.topology), Change::Remove(NodeId(1)), world.now);
     world.topology = Arc::clone(begun.topology());
@@ -750,7 +751,7 @@ fn a_resumed_change_does_not_count_keys_that_had_arrived() {
 }
 
 #[test]
-fn a_repair_waits_only_once_for_a_node_that_dies() {
+fn repair_waits_once_for_dead_node() {
     let mut world = World::with_nodes(3, 3);
     world.write(0..100, 1);
     world.put(NodeId(1), &key(0), 2);
@@ -766,7 +767,7 @@ fn a_repair_waits_only_once_for_a_node_that_dies() {
 }
 
 #[test]
-fn the_last_hand_over_goes_on_with_a_node_that_was_left_out_and_is_back() {
+fn final_handoff_retries_returned_node() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..100, 1);
     world.dies_at = Some((NodeId(1), |request| matches!(request, Request::Confirm { .. })));
@@ -782,9 +783,10 @@ fn the_last_hand_over_goes_on_with_a_node_that_was_left_out_and_is_back() {
     assert_eq!(world.down, [NodeId(1)].into());
 }
 
-/// It may have lost a tombstone that the repair brought. The others would drop theirs, and it would keep the deleted value.
+/// The owner may have lost an unsynced tombstone from the repair. The others would purge theirs, and it would keep the
+/// deleted value.
 #[test]
-fn no_floor_is_raised_if_an_owner_loses_power_before_it_has_synced() {
+fn owner_power_loss_blocks_floor_raise() {
     let world = World::with_nodes(3, 3);
     world.write(0..1, 1);
     world.ask(NodeId(1), &key(0), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();

@@ -1,6 +1,6 @@
-//! The store, the driver and a node's storage in thousands of schedules of their threads, which shuttle chooses: the code
-//! that ships, with shuttle's locks, atomics and threads in place of the system's (`src/types/sync.rs`). Only a build with
-//! `--cfg shuttle` has anything here; `.ci/shuttle` makes one and runs it.
+//! Runs the store, the driver and a node's storage under thousands of thread schedules. The production code runs with
+//! shuttle's locks, atomics and threads (`src/sync.rs`). These tests need `--cfg shuttle`; `.ci/shuttle` builds and
+//! runs them.
 //!
 //! Each schedule plays a few calls on few keys, among them all that threads can do to each other: group commit, refused
 //! and repeated flights, ring changes, merges, the upkeep. Files are in memory and the clock stands still, so a schedule

@@ -20,13 +20,13 @@ fn code<T>(result: Result<T, Error>) -> &'static str {
 }
 
 #[test]
-fn a_store_is_shared_between_threads() {
+fn store_is_send_and_sync() {
     fn check<T: Send + Sync + Clone + Default + std::fmt::Debug + 'static>() {}
     check::<KeyValueStore>();
 }
 
 #[test]
-fn clones_are_the_same_store() {
+fn clones_share_state() {
     let store = store_with(1);
     let clone = store.clone();
     store.set("apple", "red").unwrap();
@@ -36,7 +36,7 @@ fn clones_are_the_same_store() {
 }
 
 #[test]
-fn without_a_server_every_call_on_data_is_refused() {
+fn data_calls_fail_without_servers() {
     let store = KeyValueStore::new();
     assert_eq!(code(store.set("apple", "red")), "KV-E135");
     assert_eq!(code(store.set_with_ttl("apple", "red", Duration::from_secs(1))), "KV-E135");
@@ -59,7 +59,7 @@ fn without_a_server_every_call_on_data_is_refused() {
 }
 
 #[test]
-fn values_are_written_overwritten_and_removed() {
+fn set_overwrite_and_remove() {
     for servers in 1..=5 {
         let store = store_with(servers);
         assert_eq!(store.get("apple").unwrap(), None);
@@ -98,7 +98,7 @@ fn values_expire() {
 }
 
 #[test]
-fn batches_do_what_single_calls_do() {
+fn batches_match_single_calls() {
     let store = store_with(4);
     let pairs: Vec<(String, String)> = (0..1_000).map(|i| (format!("key{i}"), format!("value{i}"))).collect();
     store.set_many(pairs.iter().map(|(key, value)| (key, value))).unwrap();
@@ -119,7 +119,7 @@ fn batches_do_what_single_calls_do() {
 }
 
 #[test]
-fn the_pairs_of_a_batch_expire() {
+fn batch_ttl_applies_to_all_pairs() {
     let store = store_with(3);
     store.set_many_with_ttl([("apple", "red"), ("pear", "green")], Duration::from_secs(3_600)).unwrap();
     for key in ["apple", "pear"] {
@@ -132,7 +132,7 @@ fn the_pairs_of_a_batch_expire() {
 }
 
 #[test]
-fn a_batch_with_a_bad_pair_changes_nothing() {
+fn invalid_batch_changes_nothing() {
     let store = store_with(1);
     assert_eq!(code(store.set_many([("apple", "red"), ("", "green")])), "KV-E130");
     let large = vec![0; DEFAULT_MAX_VALUE + 1];
@@ -145,7 +145,7 @@ fn a_batch_with_a_bad_pair_changes_nothing() {
 }
 
 #[test]
-fn keys_and_values_have_limits() {
+fn key_and_value_limits_are_enforced() {
     let store = store_with(1);
     let longest = vec![b'k'; 1_024];
     store.set(&longest, vec![0; DEFAULT_MAX_VALUE]).unwrap();
@@ -167,7 +167,7 @@ fn keys_and_values_have_limits() {
 }
 
 #[test]
-fn settings_have_limits() {
+fn builder_rejects_out_of_range_settings() {
     let builder = KeyValueStore::builder;
     for refused in [
         builder().tokens(0),
@@ -186,7 +186,7 @@ fn settings_have_limits() {
 }
 
 #[test]
-fn servers_are_added_and_removed_once() {
+fn duplicate_or_invalid_server_is_not_added() {
     let store = store_with(2);
     assert!(!store.add_server("node2").unwrap());
     assert_eq!(code(store.add_server("NODE2")), "KV-E134");
@@ -202,7 +202,7 @@ fn servers_are_added_and_removed_once() {
 }
 
 #[test]
-fn the_last_server_goes_only_without_keys() {
+fn last_server_is_removable_only_when_empty() {
     let store = store_with(1);
     store.set("apple", "red").unwrap();
     let error = store.remove_server("node1").unwrap_err();
@@ -219,7 +219,7 @@ fn the_last_server_goes_only_without_keys() {
 }
 
 #[test]
-fn data_outlives_every_change_of_servers() {
+fn data_survives_ring_changes() {
     let store = KeyValueStore::builder().copies(2).build().unwrap();
     store.add_server("node0").unwrap();
     let keys = || (0..300).map(|i| format!("key{i}"));
@@ -238,7 +238,7 @@ fn data_outlives_every_change_of_servers() {
 }
 
 #[test]
-fn levels_above_the_servers_are_refused() {
+fn consistency_level_needs_enough_servers() {
     let store = KeyValueStore::builder().write_level(Level::Three).read_level(Level::Two).build().unwrap();
     store.add_server("node1").unwrap();
     assert_eq!(code(store.set("apple", "red")), "KV-E201");
@@ -254,7 +254,7 @@ fn levels_above_the_servers_are_refused() {
 }
 
 #[test]
-fn a_removed_key_stays_removed_at_weak_levels() {
+fn removed_key_stays_removed_at_consistency_one() {
     let store = KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();
@@ -266,7 +266,7 @@ fn a_removed_key_stays_removed_at_weak_levels() {
 }
 
 #[test]
-fn keys_lie_where_the_ring_says() {
+fn key_placement_matches_ring() {
     let store = store_with(5);
     let keys: Vec<String> = (0..500).map(|i| format!("key{i}")).collect();
     store.set_many(keys.iter().map(|key| (key, "x"))).unwrap();
@@ -290,7 +290,7 @@ fn keys_lie_where_the_ring_says() {
 }
 
 #[test]
-fn only_what_changes_owners_moves() {
+fn join_moves_keys_only_to_new_server() {
     let store = store_with(4);
     let keys: Vec<String> = (0..10_000).map(|i| format!("key{i}")).collect();
     store.set_many(keys.iter().map(|key| (key, "x"))).unwrap();
@@ -310,7 +310,7 @@ fn only_what_changes_owners_moves() {
 }
 
 #[test]
-fn a_weight_that_is_none_is_refused() {
+fn invalid_weight_is_refused() {
     let store = KeyValueStore::new();
     for weight in [f64::NAN, 0.0, -1.0, f64::NEG_INFINITY] {
         assert_eq!(store.add_weighted_server("node1", weight).unwrap_err().code(), "KV-E401", "{weight}");
@@ -319,7 +319,7 @@ fn a_weight_that_is_none_is_refused() {
 }
 
 #[test]
-fn a_weight_is_a_share() {
+fn weight_scales_vnodes_and_share() {
     let store = KeyValueStore::builder().copies(1).build().unwrap();
     store.add_server("one").unwrap();
     store.add_weighted_server("three", 3.0).unwrap();
@@ -359,7 +359,7 @@ fn stats_add_up() {
 }
 
 #[test]
-fn clearing_takes_data_or_everything() {
+fn clear_data_keeps_servers_unlike_clear() {
     let store = store_with(3);
     store.set_many((0..50).map(|i| (format!("key{i}"), "x"))).unwrap();
     store.clear_data().unwrap();

@@ -1,4 +1,4 @@
-//! A store on a directory: what is there when it is opened again, and what is refused.
+//! Tests for reopening a store on a directory, and for directories that must be refused.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -25,7 +25,7 @@ fn names(path: &Path) -> Vec<String> {
 }
 
 #[test]
-fn the_newer_value_wins() {
+fn latest_writes_survive_reopen() {
     for policy in [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never] {
         let directory = tempfile::tempdir().unwrap();
         let reopen = || KeyValueStore::builder().directory(directory.path()).sync(policy).build().unwrap();
@@ -54,7 +54,7 @@ fn the_newer_value_wins() {
 }
 
 #[test]
-fn files_come_and_go_with_their_servers() {
+fn directories_follow_server_changes() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("made/here");
     let store = open(&path);
@@ -93,7 +93,7 @@ fn cleared_data_stays_cleared() {
 }
 
 #[test]
-fn a_directory_has_one_store_at_a_time() {
+fn open_store_locks_directory() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     store.add_server("node1").unwrap();
@@ -111,7 +111,7 @@ fn a_directory_has_one_store_at_a_time() {
 }
 
 #[test]
-fn a_directory_keeps_its_tokens_and_copies() {
+fn directory_keeps_vnodes_and_replicas() {
     let directory = tempfile::tempdir().unwrap();
     let builder = || KeyValueStore::builder().directory(directory.path());
     let store = builder().tokens(8).copies(2).build().unwrap();
@@ -130,7 +130,7 @@ fn a_directory_keeps_its_tokens_and_copies() {
 }
 
 #[test]
-fn directories_of_others_are_refused_and_left_alone() {
+fn foreign_directories_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let virtual_time = directory.path().join("virtual");
     let format = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 150, cluster_uid: 1 };
@@ -149,7 +149,7 @@ fn directories_of_others_are_refused_and_left_alone() {
 }
 
 #[test]
-fn a_damaged_log_is_refused_and_left_alone() {
+fn damaged_log_is_refused_and_unchanged() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     store.add_server("node1").unwrap();
@@ -175,7 +175,7 @@ fn a_damaged_log_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_wiped_log_is_refused() {
+fn wiped_log_is_refused_until_restored() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     for server in ["node1", "node2", "node3"] {
@@ -196,7 +196,7 @@ fn a_wiped_log_is_refused() {
 }
 
 #[test]
-fn a_server_whose_log_was_taken_away_is_missed() {
+fn missing_log_is_refused_on_every_open() {
     let directory = tempfile::tempdir().unwrap();
     let store = KeyValueStore::builder().directory(directory.path()).copies(1).build().unwrap();
     for label in ["node1", "node2", "node3"] {
@@ -211,7 +211,7 @@ fn a_server_whose_log_was_taken_away_is_missed() {
 }
 
 #[test]
-fn what_precedes_the_damage_is_kept_where_that_is_wanted() {
+fn recover_prefix_restores_from_replicas() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     for label in ["node1", "node2", "node3"] {
@@ -238,7 +238,7 @@ fn what_precedes_the_damage_is_kept_where_that_is_wanted() {
 }
 
 #[test]
-fn all_that_is_left_of_the_only_server_is_never_removed() {
+fn damaged_log_of_only_server_is_kept() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     store.add_server("node1").unwrap();
@@ -257,7 +257,7 @@ fn all_that_is_left_of_the_only_server_is_never_removed() {
 }
 
 #[test]
-fn opening_moves_a_leftover_aside() {
+fn open_moves_leftover_directory_aside() {
     let directory = tempfile::tempdir().unwrap();
     let (path, log) = (directory.path(), "00000000000000000001.wal");
     let open = || KeyValueStore::builder().directory(path).build().unwrap();
@@ -303,7 +303,7 @@ fn removed_directory_is_moved_aside() {
 
 #[cfg(unix)]
 #[test]
-fn server_of_a_diverged_copy_is_refused() {
+fn server_from_diverged_copy_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let (mine, copy) = (directory.path().join("mine"), directory.path().join("copy"));
     let store = open(&mine);
@@ -328,7 +328,7 @@ fn server_of_a_diverged_copy_is_refused() {
 }
 
 #[test]
-fn server_from_a_backup_is_rebuilt() {
+fn server_from_backup_is_rebuilt() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("b/00000000000000000001.wal");
     let store = open(directory.path());

@@ -1,4 +1,4 @@
-//! Walks over all keys while others write, and servers come and go.
+//! Tests for iterating over all keys during writes and ring changes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -6,8 +6,9 @@ use std::thread;
 
 use kvsim::KeyValueStore;
 
+/// Other keys are written and removed, and the ring changes, during the scans.
 #[test]
-fn a_key_that_stays_is_given_exactly_once() {
+fn scan_yields_stable_keys_exactly_once() {
     const WALKS: u64 = 40;
     let store = KeyValueStore::builder().copies(1).tokens(8).build().unwrap();
     store.add_server("node0").unwrap();
@@ -50,7 +51,7 @@ fn a_key_that_stays_is_given_exactly_once() {
 }
 
 #[test]
-fn each_key_is_counted_once_while_servers_come_and_go() {
+fn len_is_exact_during_ring_changes() {
     const KEYS: u32 = 2_000;
     let store = KeyValueStore::builder().copies(1).tokens(8).build().unwrap();
     store.add_server("node0").unwrap();
@@ -74,7 +75,7 @@ fn each_key_is_counted_once_while_servers_come_and_go() {
 }
 
 #[test]
-fn a_walk_goes_on_without_the_store_it_was_made_from() {
+fn iterator_outlives_store_handle() {
     let store = KeyValueStore::new();
     store.add_server("node1").unwrap();
     store.set("apple", "red").unwrap();
@@ -84,7 +85,7 @@ fn a_walk_goes_on_without_the_store_it_was_made_from() {
 }
 
 #[test]
-fn a_walk_sees_what_is_there() {
+fn iterator_yields_current_values() {
     let store = KeyValueStore::new();
     assert_eq!(store.iter().count(), 0, "without a server there is no key");
     store.add_server("node1").unwrap();
@@ -105,7 +106,7 @@ fn a_walk_sees_what_is_there() {
 }
 
 #[test]
-fn a_value_that_cannot_be_read_is_an_error_and_the_walk_goes_on() {
+fn iterator_yields_read_errors() {
     let store = KeyValueStore::new();
     store.add_server("node1").unwrap();
     store.set_many([("apple", "red"), ("pear", "green")]).unwrap();

@@ -1,5 +1,5 @@
-//! `kill -9` of a process that loads, at twenty moments: what it was told is stored is there when the directory is
-//! opened again.
+//! Kills a writing process with `kill -9` at twenty moments. Every acknowledged write must be present when the
+//! directory is reopened.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -19,7 +19,7 @@ const ROUND: &str = "KVSIM_TEST_LOADER_ROUND";
 const ACKNOWLEDGED: &str = "acknowledged ";
 
 #[test]
-fn a_killed_process_loses_nothing_it_was_told_is_stored() {
+fn acknowledged_writes_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let cities = cities();
     // Of each key the last load whose write was acknowledged.

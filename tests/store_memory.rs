@@ -1,4 +1,4 @@
-//! Memory and disk follow what lives: what has expired or was removed is given back, with nobody to ask for it.
+//! Tests that the store reclaims the space of expired and removed keys in the background.
 
 use std::thread;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use kvsim::{Error, KeyValueStore};
 
 #[test]
 #[ignore = "long: .ci/long has it"]
-fn what_has_expired_is_given_back() -> Result<(), Error> {
+fn expired_keys_are_reclaimed() -> Result<(), Error> {
     let store = store()?;
     store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
     assert_gives_back(&store)
@@ -15,7 +15,7 @@ fn what_has_expired_is_given_back() -> Result<(), Error> {
 
 #[test]
 #[ignore = "long: .ci/long has it"]
-fn what_was_removed_is_given_back() -> Result<(), Error> {
+fn removed_keys_are_reclaimed() -> Result<(), Error> {
     let store = store()?;
     store.set_many((0..SESSIONS).map(|i| (format!("session{i}"), "alive")))?;
     assert_eq!(store.remove_many((0..SESSIONS).map(|i| format!("session{i}")))?, SESSIONS);

@@ -10,10 +10,10 @@ use std::{env, fs};
 use kvsim::KeyValueStore;
 
 fn main() {
-    a_relative_directory_stays_where_it_was();
+    relative_directory_survives_chdir();
     #[cfg(unix)]
     {
-        a_renamed_directory_is_not_mistaken_for_another();
+        store_follows_renamed_directory();
         forks::run();
     }
 }
@@ -30,7 +30,7 @@ fn fill(store: &KeyValueStore) {
     store.set("apple", "red").unwrap();
 }
 
-fn a_relative_directory_stays_where_it_was() {
+fn relative_directory_survives_chdir() {
     let folder = tempfile::tempdir().unwrap();
     let (here, there) = (folder.path().join("here"), folder.path().join("there"));
     for folder in [&here, &there] {
@@ -47,7 +47,7 @@ fn a_relative_directory_stays_where_it_was() {
 }
 
 #[cfg(unix)]
-fn a_renamed_directory_is_not_mistaken_for_another() {
+fn store_follows_renamed_directory() {
     let folder = tempfile::tempdir().unwrap();
     let (path, renamed) = (folder.path().join("data"), folder.path().join("renamed"));
     let store = open(&path);

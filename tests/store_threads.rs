@@ -1,5 +1,5 @@
-//! Sixteen threads read and write on real files while servers are added and removed: no call fails, nothing acknowledged
-//! is lost, also when the directory is opened again, and what the readers and writers of each key saw is linearizable.
+//! Sixteen threads read and write on real files while servers are added and removed. No call may fail, and the history
+//! of each key must be linearizable. Acknowledged writes must survive a reopen.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
@@ -21,18 +21,18 @@ const CONTENDED: u64 = 8;
 const OWN: u64 = 50;
 
 #[test]
-fn no_call_fails_while_servers_come_and_go() {
+fn calls_are_linearizable_during_ring_changes() {
     Scenario { operations: 60_000, during_changes: 5_000, filler: 5_000 }.run();
 }
 
 #[test]
 #[ignore = "a million operations: .ci/long runs it"]
-fn a_million_operations_while_servers_come_and_go() {
+fn million_calls_are_linearizable_during_ring_changes() {
     Scenario { operations: 1_000_000, during_changes: 100_000, filler: 50_000 }.run();
 }
 
 #[test]
-fn of_many_removes_one_is_told_that_the_key_was_there() {
+fn concurrent_removes_have_one_winner() {
     let store = store();
     let keys = || (0..100).map(|key| format!("key{key}"));
     let one_by_one = || keys().filter(|key| store.remove(key).unwrap()).count();
@@ -54,7 +54,7 @@ fn of_many_removes_one_is_told_that_the_key_was_there() {
 }
 
 #[test]
-fn ring_changes_of_many_threads_wait_for_each_other() {
+fn concurrent_ring_changes_are_serialized() {
     let store = store();
     store.set_many((0..1_000).map(|key| (format!("key{key}"), "x"))).unwrap();
     let start = Barrier::new(8);
@@ -81,7 +81,7 @@ fn ring_changes_of_many_threads_wait_for_each_other() {
 }
 
 #[test]
-fn whoever_does_not_want_to_wait_is_told_how_far_the_ring_change_is() {
+fn try_calls_fail_during_ring_change() {
     let store = store();
     store.set_many((0..5_000).map(|key| (format!("key{key}"), "x"))).unwrap();
     let done = AtomicBool::new(false);
@@ -102,8 +102,10 @@ fn whoever_does_not_want_to_wait_is_told_how_far_the_ring_change_is() {
     assert_eq!(store.len(), 5_000);
 }
 
+/// A write races with the removal. Either the server is removed, or the removal is refused and the acknowledged write
+/// is kept.
 #[test]
-fn the_last_server_is_removed_or_keeps_what_was_acknowledged() {
+fn removing_last_server_never_loses_writes() {
     let (mut removed, mut kept) = (0, 0);
     // Until both have happened several times: no timing decides.
     for round in 0.. {
@@ -156,7 +158,7 @@ fn the_last_server_is_removed_or_keeps_what_was_acknowledged() {
 }
 
 #[test]
-fn no_write_fails_while_all_data_is_cleared() {
+fn writes_succeed_during_clear_data() {
     let store = store();
     let (writes, done) = (AtomicU64::new(0), AtomicBool::new(false));
     thread::scope(|scope| {

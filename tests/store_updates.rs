@@ -1,4 +1,4 @@
-//! Updates of one key that many threads make at once, while servers come and go: each counts.
+//! Tests for atomic updates of one key, including updates from many threads during ring changes.
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
@@ -11,7 +11,7 @@ use kvsim::{ErrorKind, KeyValueStore, Level};
 const THREADS: u64 = 8;
 
 #[test]
-fn no_update_is_lost_while_servers_come_and_go() {
+fn updates_are_atomic_during_ring_changes() {
     const EACH: u64 = 10_000;
     let store = store();
     let (done, changes) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -55,7 +55,7 @@ fn add_one(store: &KeyValueStore, way: u64) {
 }
 
 #[test]
-fn of_many_that_set_an_absent_key_one_does() {
+fn concurrent_set_if_absent_has_one_winner() {
     let store = store();
     let set = AtomicU64::new(0);
     thread::scope(|scope| {
@@ -75,7 +75,7 @@ fn of_many_that_set_an_absent_key_one_does() {
 }
 
 #[test]
-fn what_is_no_number_is_not_added_to() {
+fn increment_rejects_non_integers_and_overflow() {
     let store = store();
     for text in ["", "one", "1.5", " 1", "01", "+1", "9223372036854775808"] {
         store.set("text", text).unwrap();
@@ -91,7 +91,7 @@ fn what_is_no_number_is_not_added_to() {
 }
 
 #[test]
-fn a_value_beyond_the_limit_changes_nothing() {
+fn oversized_update_changes_nothing() {
     let store = KeyValueStore::builder().max_value(3).build().unwrap();
     store.add_server("node1").unwrap();
     store.set("key", "999").unwrap();
@@ -102,8 +102,9 @@ fn a_value_beyond_the_limit_changes_nothing() {
     assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"999"[..]));
 }
 
+/// A write inside an `update` closure panics. A read is allowed.
 #[test]
-fn a_closure_that_panics_or_writes_harms_no_other_call() {
+fn store_survives_panicking_or_writing_closure() {
     let store = store();
     store.set("key", "old").unwrap();
     let writes: [&dyn Fn(&KeyValueStore); 5] = [
@@ -128,8 +129,9 @@ fn a_closure_that_panics_or_writes_harms_no_other_call() {
     assert_eq!(copied.unwrap().as_deref(), Some(&b"y"[..]), "it may read");
 }
 
+/// The read may miss a value that another replica holds. A tombstone is therefore written even if the key seems absent.
 #[test]
-fn updates_remove_at_weak_levels_what_they_may_not_see() {
+fn removes_write_tombstone_at_consistency_one() {
     let store = KeyValueStore::builder().read_level(Level::One).write_level(Level::One).build().unwrap();
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();

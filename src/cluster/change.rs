@@ -441,7 +441,7 @@ mod tests {
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
     #[test]
-    fn abort_names_the_node_that_is_not_restored() {
+    fn abort_names_unrestored_node() {
         let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.await_leader().unwrap();

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writers_share_and_an_owner_is_alone() {
+    fn owned_stripe_excludes_shared_writers() {
         let stripes = LockStripes::new();
         let (here, elsewhere) = (Token(5), Token(6));
         let first = stripes.share(here);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_owns_all_shuts_every_writer_out() {
+    fn own_all_blocks_every_writer() {
         let stripes = LockStripes::new();
         let all = stripes.own_all();
         assert!((0..STRIPES).all(|stripe| stripes.locks[stripe].try_read().is_err()));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_each_stripe_once() {
+    fn batch_locks_each_stripe_once() {
         let stripes = LockStripes::new();
         let tokens = [7, 3, 7, 3 + STRIPES as u64, 3].map(Token);
         assert_eq!(stripes.share_each(tokens.into_iter()).len(), 2);

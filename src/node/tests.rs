@@ -1,4 +1,4 @@
-//! Nodes that talk over connections that lose, delay and repeat.
+//! Tests nodes on a network that drops, delays and duplicates messages.
 
 mod clocks;
 mod recovery;
@@ -277,10 +277,10 @@ impl Net {
     }
 }
 
-/// The second write is with the others, and its coordinator has lost it. Were the third one's version the same, the replicas
-/// would differ and nobody would see it.
+/// The second write reaches the other replicas, but its coordinator loses it. If the third write reused that version,
+/// the replicas would differ undetected.
 #[test]
-fn a_node_that_starts_again_gives_no_version_twice() {
+fn restart_never_reuses_version() {
     let mut net = Net::of(3, 1);
     let (topology, now) = (net.node(1).replica.topology(), net.now());
     let mut versions = BTreeSet::new();
@@ -319,7 +319,7 @@ fn any_node_coordinates() {
     }
 }
 
-/// Whatever is written in a tenth of a second: the garbage of it is gone in half of one more.
+/// The garbage from 0.1 s of heavy writes is merged away within another 0.5 s.
 #[test]
 fn merging_keeps_up_with_writers() {
     let mut net = Net::of(3, 5);
@@ -336,9 +336,9 @@ fn merging_keeps_up_with_writers() {
     assert_eq!(net.get(2, "key7", Level::All).as_deref(), Some("29"));
 }
 
-/// Nobody asks for it: the leader has the replicas compared once a minute.
+/// No client triggers the purge. The leader repairs once a minute.
 #[test]
-fn what_has_expired_or_was_deleted_is_given_back() {
+fn expired_and_deleted_keys_are_purged() {
     let mut net = Net::of(3, 6);
     let expires = Some(net.now().wall.plus(Time::SECOND));
     for key in 0..2_000 {
@@ -358,9 +358,10 @@ fn what_has_expired_or_was_deleted_is_given_back() {
     assert_eq!(net.get(2, "user", Level::All).as_deref(), Some("here"));
 }
 
-/// A quorum goes on without the dead; what it missed it is given when it is back, and what it had acknowledged it has.
+/// Quorum operations continue while a node is down. After its restart, the node has its acknowledged writes and
+/// receives the rest as hints.
 #[test]
-fn who_was_away_is_given_what_it_missed() {
+fn restarted_node_receives_missed_writes() {
     let mut net = Net::of(3, 2);
     assert!(net.put(1, "early", "1", Level::All));
     net.advance(Time::SECOND);
@@ -379,9 +380,9 @@ fn who_was_away_is_given_what_it_missed() {
     assert!(net.nodes.values().all(|node| node.hints().is_empty() && node.tasks().len() == 0));
 }
 
-/// It is heard with an incarnation that its disk does not hold, and votes for nobody: a vote has to be durable first.
+/// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must be durable first.
 #[test]
-fn a_node_that_starts_on_a_full_disk_answers_reads_and_does_not_vote() {
+fn full_disk_node_reads_but_cannot_vote() {
     let mut net = Net::of(3, 7);
     assert!(net.put(1, "apple", "1", Level::All));
     net.kill(2);
@@ -406,9 +407,10 @@ fn a_node_that_starts_on_a_full_disk_answers_reads_and_does_not_vote() {
     assert_eq!(net.get(2, "pear", Level::Quorum).as_deref(), Some("2"));
 }
 
-/// Another boot of the machine, and no word of a good end: what was not synced is gone.
+/// A new boot without a clean shutdown means that unsynced writes may be lost. The node serves no reads until it is
+/// restored.
 #[test]
-fn after_a_power_loss_a_node_answers_no_reads_before_it_has_what_it_may_have_lost() {
+fn power_loss_puts_node_in_recovery() {
     for is_full in [false, true] {
         let mut net = Net::of(3, 8);
         assert!(net.put(1, "apple", "1", Level::All));
@@ -423,9 +425,9 @@ fn after_a_power_loss_a_node_answers_no_reads_before_it_has_what_it_may_have_los
     }
 }
 
-/// The next process of a node numbers its operations from 0 again, and some replicas still answer the one before it.
+/// A restarted node numbers its operations from 0 again, while some replicas still answer its previous run.
 #[test]
-fn a_late_answer_to_an_earlier_process_is_dropped() {
+fn reply_to_previous_run_is_dropped() {
     let mut net = Net::of(3, 4);
     let topology = net.node(1).replica.topology();
     let first_replica = |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
@@ -455,7 +457,7 @@ fn a_late_answer_to_an_earlier_process_is_dropped() {
 }
 
 #[test]
-fn a_node_joins_and_one_leaves_while_others_are_asked() {
+fn join_and_leave_under_load() {
     let mut net = Net::of(3, 3);
     for key in 0..50 {
         assert!(net.put(1 + key % 3, &format!("key{key}"), "old", Level::Quorum));
@@ -473,7 +475,7 @@ fn a_node_joins_and_one_leaves_while_others_are_asked() {
 }
 
 #[test]
-fn a_removal_needs_a_voter_that_stays_or_an_empty_last_node() {
+fn removal_needs_voter_or_empty_last_node() {
     let remove = |members: u32, leaver: u32, keys: u64| {
         let mut record = Topology::empty(3, 16).record().clone();
         record.members = (1..=members).map(member).collect();
@@ -487,7 +489,7 @@ fn a_removal_needs_a_voter_that_stays_or_an_empty_last_node() {
 }
 
 #[test]
-fn a_node_that_leaves_tells_the_others() {
+fn leaving_node_notifies_peers() {
     let mut net = Net::of(2, 1);
     let now = net.now();
     net.node(2).leave(&now);
@@ -496,7 +498,7 @@ fn a_node_that_leaves_tells_the_others() {
 }
 
 #[test]
-fn a_message_belongs_to_a_task_of_the_same_run_and_attempt() {
+fn task_lookup_matches_run_and_attempt() {
     let mut net = Net::of(3, 1);
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
@@ -506,7 +508,7 @@ fn a_message_belongs_to_a_task_of_the_same_run_and_attempt() {
 }
 
 #[test]
-fn a_put_below_a_floor_takes_a_higher_version() {
+fn put_below_floor_takes_higher_version() {
     let mut net = Net::of(3, 1);
     let floor = Version { time: net.now().wall.plus(MOMENT), ..Version::ZERO };
     for node in net.nodes.values() {
@@ -522,7 +524,7 @@ fn take_messages(node: &mut Node) -> Vec<Envelope> {
 }
 
 #[test]
-fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
+fn lagging_clock_still_exceeds_floor() {
     let mut net = Net::of(3, 1);
     let (slow, (key, Entry { value, version: floor, .. })) = (Now::new(net.monotonic, BEGINNING), net.apple());
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
@@ -536,7 +538,7 @@ fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
 }
 
 #[test]
-fn an_unanswered_put_is_repeated_in_the_newest_epoch() {
+fn put_retry_uses_newest_epoch() {
     let mut net = Net::of(3, 1);
     net.begin_put(1, "apple", "1", Level::Quorum);
     let (now, mut record) = (net.now(), net.node(1).replica.topology().record().clone());
@@ -550,7 +552,7 @@ fn an_unanswered_put_is_repeated_in_the_newest_epoch() {
 }
 
 #[test]
-fn an_answer_names_the_replicas_that_get_a_hint() {
+fn answer_lists_hinted_replicas() {
     let mut net = Net::of(3, 1);
     net.kill(2);
     net.advance(Time(10 * Time::SECOND.0));
@@ -559,7 +561,7 @@ fn an_answer_names_the_replicas_that_get_a_hint() {
 }
 
 #[test]
-fn a_version_is_above_the_bound_that_the_runtime_gives() {
+fn version_exceeds_runtime_bound() {
     let mut net = Net::of(1, 1);
     let newest = Version { time: net.now().wall.plus(Time::SECOND), ..Version::ZERO };
     let now = Now { newest, ..net.now() };
@@ -567,7 +569,7 @@ fn a_version_is_above_the_bound_that_the_runtime_gives() {
 }
 
 #[test]
-fn a_node_that_starts_again_continues_after_the_time_that_it_noted() {
+fn restart_resumes_after_noted_time() {
     let mut net = Net::of(1, 1);
     let (now, noted) = (net.now(), net.now().wall.plus(Time::SECOND));
     net.node(1).note_clock(noted);
@@ -579,7 +581,7 @@ fn a_node_that_starts_again_continues_after_the_time_that_it_noted() {
 
 /// Recording the boot is the last step of a start.
 #[test]
-fn a_node_whose_disk_fails_to_record_the_boot_does_not_start() {
+fn start_fails_if_boot_record_fails() {
     let mut net = Net::of(1, 1);
     let mut open = |disk: Arc<FaultyDisk>| {
         let config = net.config(2, disk, Arc::new(Topology::empty(3, 16)));
@@ -592,7 +594,7 @@ fn a_node_whose_disk_fails_to_record_the_boot_does_not_start() {
 }
 
 #[test]
-fn a_read_at_one_repairs_the_other_replicas_afterwards() {
+fn read_at_one_repairs_in_background() {
     let mut net = Net::of(3, 1);
     let (key, entry) = net.apple();
     net.node(2).replica().store().put(Epoch(1), &key, &entry).unwrap();
@@ -602,7 +604,7 @@ fn a_read_at_one_repairs_the_other_replicas_afterwards() {
 }
 
 #[test]
-fn a_hint_is_sent_as_soon_as_its_replica_is_back() {
+fn hint_is_sent_when_replica_returns() {
     let mut net = Net::of(3, 1);
     net.kill(2);
     net.advance(Time(10 * Time::SECOND.0));
@@ -616,7 +618,7 @@ fn a_hint_is_sent_as_soon_as_its_replica_is_back() {
 }
 
 #[test]
-fn a_hint_for_a_live_replica_arrives_at_the_next_check_even_in_a_new_epoch() {
+fn periodic_hint_delivery_survives_epoch_change() {
     let mut net = Net::of(3, 1);
     let (now, (key, entry)) = (net.now(), net.apple());
     net.node(1).keep_hint(&now, OperationId(1), NodeId(2), key, entry);
@@ -647,10 +649,10 @@ impl Net {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Over connections that lose and repeat a fifth of all, with nodes killed and started: what a quorum has acknowledged
-    /// last is read, or something newer that may have been written.
+    /// The network drops and duplicates 20% of messages, and nodes are killed and restarted. A read returns the last
+    /// write that a quorum acknowledged, or a later one.
     #[test]
-    fn nothing_acknowledged_is_lost(seed in any::<u64>()) {
+    fn acked_writes_survive_faults(seed in any::<u64>()) {
         let mut net = Net::of(3, seed);
         net.lost_percent = 20;
         let mut written: BTreeMap<String, Vec<(String, bool)>> = BTreeMap::new();
@@ -682,7 +684,7 @@ proptest! {
 }
 
 #[test]
-fn a_repair_goes_by_the_limits_of_its_leader() {
+fn repair_uses_configured_digest_limit() {
     let digests = |digest_ranges| {
         let mut net = Net::of(5, 1);
         net.nodes.values_mut().for_each(|node| node.set_limits(Limits { digest_ranges, ..Limits::DEFAULT }));
@@ -696,7 +698,7 @@ fn a_repair_goes_by_the_limits_of_its_leader() {
 }
 
 #[test]
-fn on_a_rare_branch_a_follower_doubts_a_leader_that_is_well() {
+fn rare_branch_makes_follower_doubt_leader() {
     for on in [false, true] {
         let (mut net, mut has_doubted) = (Net::of(3, 1), false);
         net.node(2).set_rare_branches(on);

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn saved_marks_are_read_again() {
+    fn marks_round_trip_through_text() {
         let mut witness = Witness::default();
         witness.observe(NODE, RunId(u64::MAX), mark(3, 50));
         assert_eq!(Witness::from_text(&format!("x\n1 2 3\n{}4294967296 1 1 1", witness.to_text())), witness);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_is_a_host_and_a_port() {
+    fn peer_parses_as_host_and_port() {
         let contact = |text| peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap();
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_is_found_however_it_is_spelled() {
+    fn duplicate_peer_is_found_after_normalizing() {
         let flags = |peers: &[&str]| {
             let peers = peers.iter().map(|text| peer(text).unwrap()).collect();
             ClientFlags { peers, is_static: false, commands: None }

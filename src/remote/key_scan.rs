@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_version_of_all_nodes_says_whether_there_is_a_value() {
+    fn newest_version_decides_visibility() {
         let version = |time| Version { time: crate::types::Time(time), ..Version::ZERO };
         let mut merged = MergedKeys::default();
         merged.add("a", b"kept".to_vec(), (version(1), true));

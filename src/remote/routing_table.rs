@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_peers_moves_no_key() {
+    fn peer_order_does_not_affect_placement() {
         let (one, other) = (
             RoutingTable::of_peers(&peers(&[8081, 8082, 8083]), 128),
             RoutingTable::of_peers(&peers(&[8083, 8081, 8082]), 128),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_none_is_no_routing_table() {
+    fn ring_page_is_validated() {
         let page = serde_json::json!({
             "cluster": "00000000000000c1", "epoch": 5, "copies": 2, "ring_change": null,
             "members": [{ "node": "a", "number": 1, "vnodes": 8, "address": "127.0.0.1:1", "share": 1.0 }],

@@ -135,7 +135,7 @@ fn get(client: &mut LiveClient, key: &[u8]) -> Result<String, Error> {
 }
 
 #[test]
-fn a_key_is_asked_of_its_primary_with_level_and_lifetime() {
+fn request_goes_to_primary_with_options() {
     let (mut client, a, b) = pair(|_| ok(&["b", "a"], "from b"));
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
@@ -152,7 +152,7 @@ fn a_key_is_asked_of_its_primary_with_level_and_lifetime() {
 }
 
 #[test]
-fn who_breaks_off_is_named_once_and_asked_last() {
+fn failed_node_is_reported_once_and_deprioritized() {
     let (mut client, a, b) = pair(|_| None);
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from a");
@@ -165,7 +165,7 @@ fn who_breaks_off_is_named_once_and_asked_last() {
 }
 
 #[test]
-fn another_node_at_the_address_is_not_the_one_that_was_asked() {
+fn node_with_wrong_identity_is_skipped() {
     for who in
         ["kvsim-cluster: 00000000000000c2\r\nkvsim-node: 2\r\n", "kvsim-cluster: 00000000000000c1\r\nkvsim-node: 7\r\n"]
     {
@@ -181,7 +181,7 @@ fn another_node_at_the_address_is_not_the_one_that_was_asked() {
 }
 
 #[test]
-fn a_peer_of_another_cluster_is_named_and_left_alone() {
+fn foreign_cluster_peer_is_reported_and_ignored() {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let (own, other) = (ring(3, &[("a", &a_at)]), ring(9, &[("b", &b_at)]).replace(CLUSTER, "00000000000000c2"));
     let a = Fake::serve(a, Box::new(move |_, _| Some((200, String::new(), own.clone()))));
@@ -197,8 +197,9 @@ fn a_peer_of_another_cluster_is_named_and_left_alone() {
     assert_eq!(client.nodes(), ["a"]);
 }
 
+/// A node that is shutting down replies with KV-E203.
 #[test]
-fn who_is_about_to_stop_is_passed_over() {
+fn busy_node_triggers_failover() {
     let busy = json!({ "code": "KV-E203", "message": "busy" }).to_string();
     let (mut client, _a, _b) = pair(move |_| Some((503, String::new(), busy.clone())));
     let key = key_of(&client, "b");
@@ -206,7 +207,7 @@ fn who_is_about_to_stop_is_passed_over() {
 }
 
 #[test]
-fn what_a_node_refuses_is_told_in_its_words() {
+fn quorum_error_is_returned_without_failover() {
     let refusal = json!({ "code": "KV-E201", "message": "no quorum: 2 answers needed" }).to_string();
     let (mut client, a, _b) = pair(move |_| Some((503, String::new(), refusal.clone())));
     let key = key_of(&client, "b");
@@ -216,7 +217,7 @@ fn what_a_node_refuses_is_told_in_its_words() {
 }
 
 #[test]
-fn an_answer_that_does_not_fit_the_ring_has_it_asked_for_again() {
+fn unexpected_replicas_trigger_ring_refresh() {
     let (mut client, a, b) = pair(|_| ok(&["c", "b", "a"], ""));
     let key = key_of(&client, "b");
     client.refresh();
@@ -227,7 +228,7 @@ fn an_answer_that_does_not_fit_the_ring_has_it_asked_for_again() {
 }
 
 #[test]
-fn only_what_may_have_arrived_is_doubtful() {
+fn only_sent_writes_are_indeterminate() {
     let (listener, at) = Fake::listen();
     let page = ring(0, &[("x", &at)]);
     let words = move |request: &str, _: &[u8]| match request {
@@ -249,7 +250,7 @@ fn only_what_may_have_arrived_is_doubtful() {
 }
 
 #[test]
-fn who_has_yet_to_join_knows_no_ring() {
+fn unjoined_peer_requires_static_mode() {
     let (listener, _) = Fake::listen();
     let page = ring(0, &[]);
     let fake = Fake::serve(listener, Box::new(move |_, _| Some((200, String::new(), page.clone()))));
@@ -259,7 +260,7 @@ fn who_has_yet_to_join_knows_no_ring() {
 }
 
 #[test]
-fn keys_are_listed_page_by_page_from_all_and_the_newest_version_counts() {
+fn key_list_merges_pages_by_newest_version() {
     let listing = |request: &str| {
         let told = |key: &str, version: &str, value: bool| json!({ "key": key, "version": version, "value": value });
         let page = match request {
@@ -293,7 +294,7 @@ fn keys_are_listed_page_by_page_from_all_and_the_newest_version_counts() {
 }
 
 #[test]
-fn ctrl_c_ends_the_waiting() {
+fn ctrl_c_interrupts_pending_request() {
     let (listener, at) = Fake::listen();
     let page = ring(0, &[("x", &at)]);
     let words = move |request: &str, _: &[u8]| match request {

@@ -1,4 +1,4 @@
-//! RING-1 to RING-5 against the naive ring. RING-6 is tried where plans are made, in `ring/topology/tests.rs`.
+//! Checks RING-1 to RING-5 against the naive ring. RING-6 is checked in `topology/tests.rs`.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ fn tokens_are_pinned() {
 }
 
 #[test]
-fn a_heavier_member_keeps_the_tokens_it_had() {
+fn adding_vnodes_keeps_existing_tokens() {
     let light: BTreeSet<_> = Ring::new(&[member(1, "a", 10)], 1).tokens().collect();
     let heavy: BTreeSet<_> = Ring::new(&[member(1, "a", 20)], 1).tokens().collect();
     assert!(light.is_subset(&heavy));
@@ -73,7 +73,7 @@ fn a_heavier_member_keeps_the_tokens_it_had() {
 }
 
 #[test]
-fn a_token_that_two_claim_goes_to_the_smaller_label() {
+fn smaller_label_wins_token_collision() {
     let (early, late) = (member(1, "b", 1), member(2, "a", 1));
     let claims = [(Token(7), &early), (Token(7), &late), (Token(9), &early)];
     for order in [[0, 1, 2], [1, 0, 2], [2, 1, 0]] {
@@ -86,7 +86,7 @@ proptest! {
     #![proptest_config(config(128))]
 
     #[test]
-    fn join_order_and_numbers_do_not_matter(
+    fn placement_ignores_join_order_and_ids(
         (joined, rejoined) in members().prop_flat_map(|members| (Just(members.clone()), Just(members).prop_shuffle())),
         copies in 1_u8..=7,
     ) {
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn tokens_are_sorted_unique_and_all_there(members in members(), copies in 1_u8..=7) {
+    fn tokens_are_sorted_unique_and_complete(members in members(), copies in 1_u8..=7) {
         let ring = Ring::new(&members, copies);
         prop_assert!(ring.tokens().zip(ring.tokens().skip(1)).all(|((one, _), (two, _))| one < two));
         for member in &members {
@@ -124,7 +124,7 @@ proptest! {
 // RING-2 and RING-3
 
 #[test]
-fn a_ring_without_members_owns_nothing() {
+fn empty_ring_has_no_owners() {
     let ring = Ring::new(&[], 3);
     assert_eq!(ring.owners(Token(5)), &Replicas::NONE);
     assert_eq!(ring.ranges().collect::<Vec<_>>(), [(TokenRange::ALL, &Replicas::NONE)]);
@@ -132,7 +132,7 @@ fn a_ring_without_members_owns_nothing() {
 }
 
 #[test]
-fn keys_belong_to_the_first_token_at_or_after_their_hash() {
+fn owners_start_at_next_token_clockwise() {
     let (a, b, c) = (member(1, "a", 1), member(2, "b", 1), member(3, "c", 1));
     let ring = Ring::place(vec![(Token(10), &a), (Token(1 << 63), &b), (Token(u64::MAX - 1), &c)], 2);
     for (token, owners) in [
@@ -155,7 +155,7 @@ fn keys_belong_to_the_first_token_at_or_after_their_hash() {
 }
 
 #[test]
-fn tokens_at_both_ends_of_the_circle() {
+fn min_and_max_tokens_have_owners() {
     let (a, b) = (member(1, "a", 1), member(2, "b", 1));
     let ring = Ring::place(vec![(Token(0), &a), (Token(u64::MAX), &b)], 1);
     for (token, owner) in [(0, 1), (1, 2), (u64::MAX - 1, 2), (u64::MAX, 2)] {
@@ -165,7 +165,7 @@ fn tokens_at_both_ends_of_the_circle() {
 }
 
 #[test]
-fn one_member_owns_all() {
+fn single_member_owns_whole_ring() {
     let ring = Ring::new(&[member(4, "only", 1)], 3);
     for token in [0, 1 << 40, u64::MAX] {
         assert_eq!(ring.owners(Token(token)), &replicas(&[4]));
@@ -173,7 +173,7 @@ fn one_member_owns_all() {
 }
 
 #[test]
-fn copies_stay_within_their_limits() {
+fn replica_count_is_clamped() {
     let members = cluster("n", 9, 4);
     assert_eq!(Ring::new(&members, 0).owners(Token(0)).len(), 1);
     assert_eq!(Ring::new(&members, u8::MAX).owners(Token(0)).len(), MAX_COPIES);
@@ -185,7 +185,7 @@ proptest! {
     #![proptest_config(config(256))]
 
     #[test]
-    fn owners_equal_the_naive_ring(
+    fn owners_match_naive_ring(
         members in members(),
         copies in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 32),
@@ -201,7 +201,7 @@ proptest! {
     }
 
     #[test]
-    fn owners_equal_the_naive_ring_where_tokens_crowd(claims in crowded(), copies in 1_u8..=4) {
+    fn owners_match_naive_ring_with_collisions(claims in crowded(), copies in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let naive: Vec<_> = claims.iter().map(|(token, at)| (token.0, &members[*at])).collect();
         let naive = NaiveRing::place(&naive, copies);
@@ -212,7 +212,7 @@ proptest! {
     }
 
     #[test]
-    fn ranges_cover_every_token_once_with_its_owners(claims in crowded(), copies in 1_u8..=4) {
+    fn ranges_cover_every_token_once(claims in crowded(), copies in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let ring = Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies);
         let mut next = Some(0);
@@ -250,7 +250,7 @@ fn check_diff(old: &[Member], new: &[Member], copies: u8, anywhere: &[u64]) -> R
 }
 
 #[test]
-fn from_and_to_a_ring_without_members_everything_moves() {
+fn diff_with_empty_ring_moves_everything() {
     let (nothing, one) = (Ring::new(&[], 3), Ring::new(&[member(1, "a", 8)], 3));
     let (range, a) = (TokenRange::ALL, replicas(&[1]));
     assert_eq!(nothing.diff(&one), [RangeMove { range, old: Replicas::NONE, new: a }]);
@@ -259,7 +259,7 @@ fn from_and_to_a_ring_without_members_everything_moves() {
 }
 
 #[test]
-fn a_change_of_order_is_no_move() {
+fn diff_ignores_replica_order() {
     let (a, b) = (member(1, "a", 1), member(2, "b", 1));
     let one = Ring::place(vec![(Token(10), &a), (Token(20), &b)], 2);
     let two = Ring::place(vec![(Token(10), &b), (Token(20), &a)], 2);
@@ -268,7 +268,7 @@ fn a_change_of_order_is_no_move() {
 }
 
 #[test]
-fn neighbours_that_move_alike_are_one_range() {
+fn diff_coalesces_adjacent_ranges() {
     let (a, b) = (member(1, "a", 1), member(2, "b", 1));
     let one = Ring::place(vec![(Token(10), &a), (Token(20), &a), (Token(30), &a)], 1);
     let two = Ring::place(vec![(Token(20), &b), (Token(40), &a)], 1);
@@ -282,7 +282,7 @@ proptest! {
     #![proptest_config(config(128))]
 
     #[test]
-    fn a_join_moves_only_to_the_newcomer(
+    fn join_moves_only_to_new_node(
         members in members(),
         vnodes in 1_u16..=24,
         copies in 1_u8..=4,
@@ -299,7 +299,7 @@ proptest! {
     }
 
     #[test]
-    fn a_departure_moves_only_from_the_leaver(
+    fn leave_moves_only_from_leaving_node(
         members in members().prop_filter("someone must leave", |members| !members.is_empty()),
         copies in 1_u8..=4,
         anywhere in prop::collection::vec(any::<u64>(), 16),
@@ -314,7 +314,7 @@ proptest! {
     }
 
     #[test]
-    fn any_change_moves_exactly_the_difference(
+    fn diff_matches_naive_ring(
         (old, new) in (members(), members()),
         copies in 1_u8..=7,
         anywhere in prop::collection::vec(any::<u64>(), 16),
@@ -323,7 +323,7 @@ proptest! {
     }
 
     #[test]
-    fn crowded_rings_differ_exactly(one in crowded(), two in crowded(), copies in 1_u8..=4) {
+    fn diff_is_exact_with_collisions(one in crowded(), two in crowded(), copies in 1_u8..=4) {
         let members = [member(8, "d", 1), member(9, "c", 1), member(2, "b", 1), member(5, "a", 1)];
         let place = |claims: &[(Token, usize)]| {
             Ring::place(claims.iter().map(|(token, at)| (*token, &members[*at])).collect(), copies)
@@ -353,7 +353,7 @@ fn shares(members: &[Member]) -> Vec<f64> {
 /// A share of v among n*v uniform tokens is Beta(v, (n-1)v) distributed, so its coefficient of variation is
 /// sqrt((n-1)/(n*v+1)). Measured over 40 clusters, a sample strays from that by a few percent.
 #[test]
-fn shares_vary_as_beta_theory_says() {
+fn share_variance_matches_beta_distribution() {
     for (nodes, vnodes, tolerance) in [(3, 128, 0.25), (10, 128, 0.12), (50, 16, 0.08), (50, 1, 0.12), (4, 1_024, 0.2)]
     {
         let clusters = 40;
@@ -376,7 +376,7 @@ fn shares_vary_as_beta_theory_says() {
 }
 
 #[test]
-fn weighted_members_get_their_share() {
+fn shares_are_proportional_to_vnodes() {
     let vnodes = [128_u16, 256, 512, 1_024];
     let total = f64::from(vnodes.iter().sum::<u16>());
     for number in 0..20 {
@@ -393,7 +393,7 @@ fn weighted_members_get_their_share() {
 // RING-7, and size
 
 #[test]
-fn fingerprints_tell_rings_apart() {
+fn fingerprints_distinguish_rings() {
     let members = cluster("n", 5, 16);
     let rings = [
         Ring::new(&members, 3),
@@ -414,7 +414,7 @@ fn fingerprints_tell_rings_apart() {
 
 /// A quadratic build would not come back from this within the hour.
 #[test]
-fn a_thousand_nodes_are_built_and_probed() {
+fn ring_scales_to_1000_nodes() {
     let members = cluster("n", 1_000, 128);
     let (ring, naive) = (Ring::new(&members, 3), NaiveRing::new(&members, 3));
     assert_eq!(ring.tokens().count(), 128_000);
@@ -424,10 +424,10 @@ fn a_thousand_nodes_are_built_and_probed() {
     }
 }
 
-/// One light member among heavy ones: finding the last of three copies walks almost the whole circle in the naive
-/// ring, and must not for every token in ours.
+/// One member has one vnode and the others have 4,096. The naive ring walks almost the whole circle to find the third
+/// replica. Building the real ring must not do that for every token.
 #[test]
-fn a_light_member_among_heavy_ones() {
+fn skewed_weights_match_naive_ring() {
     let members = [member(1, "a", 4_096), member(2, "b", 4_096), member(3, "c", 1)];
     let (ring, naive) = (Ring::new(&members, 3), NaiveRing::new(&members, 3));
     for probe in 0..50_u64 {

@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_this_machine_is_joined() {
+    fn join_address_must_be_local() {
         assert_eq!(address("127.0.0.1:8081").unwrap(), "127.0.0.1:8081");
         assert_eq!(address("localhost:1").unwrap(), "localhost:1");
         for wrong in ["", "8081", "127.0.0.1", "127.0.0.1:0", "127.0.0.1:70000", "10.0.0.1:8081", "example.org:80"] {

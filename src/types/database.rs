@@ -101,21 +101,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_key_comes_back_from_the_database_that_it_was_stored_in(database in 0..DATABASES, key in "(@db)?[0-9]{0,3}:?(@db0:|@db1:|a)") {
+        fn database_and_key_round_trip(database in 0..DATABASES, key in "(@db)?[0-9]{0,3}:?(@db0:|@db1:|a)") {
             let stored = stored(database, key.as_bytes());
             prop_assert_eq!(database_of(&stored), (database, key.as_bytes()));
         }
 
-        /// Also one that no client has named: it was put at the prompt.
+        /// Includes keys that were put at the prompt and not by a client.
         #[test]
-        fn a_stored_key_is_that_of_its_name(key in "(@db(0|1|15|16):){1,3}a?") {
+        fn stored_key_round_trips(key in "(@db(0|1|15|16):){1,3}a?") {
             let (database, name) = database_of(key.as_bytes());
             prop_assert_eq!(stored(database, name), key.as_bytes());
         }
     }
 
+    /// Only a key that looks like a prefixed key gets the prefix `@db0:`.
     #[test]
-    fn keys_of_database_0_keep_their_names() {
+    fn database_0_keys_are_unprefixed() {
         for key in ["apple", "@", "@db", "@db1", "@db16:a", "@db01:a", "@db:a", "@dbx:a", "@DB1:a", ""] {
             assert_eq!(stored_key(0, key.as_bytes()), None, "{key}");
         }

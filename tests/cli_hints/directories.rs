@@ -178,7 +178,7 @@ fn e104_matching_version_opens_directory() {
 }
 
 #[test]
-fn e105_logs_open_in_their_places() {
+fn e105_swapped_logs_open_when_moved_back() {
     let workspace = Workspace::new();
     let swap = || {
         for (from, to) in [("d/node1", "aside"), ("d/node2", "d/node1"), ("aside", "d/node2")] {
@@ -206,7 +206,7 @@ fn e105_own_log_replaces_copy() {
 }
 
 #[test]
-fn e106_another_directory_has_virtual_time() {
+fn e106_another_directory_opens() {
     let workspace = Workspace::new();
     drop(kvsim::KeyValueStore::builder().directory(workspace.path("library")).build().unwrap());
     workspace.is_refused(&["--data-dir", "library"], "KV-E106", "choose another --data-dir");
@@ -223,7 +223,7 @@ fn e107_node_with_bad_merge_recovers() {
 }
 
 #[test]
-fn e110_directory_opens_after_other_process() {
+fn e110_directory_opens_after_lock_release() {
     let workspace = Workspace::new();
     let mut other = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     other.args(["run", "-", "--data-dir"]).arg(workspace.path("d"));
@@ -310,7 +310,7 @@ fn e142_session_goes_back_before_load() {
 }
 
 #[test]
-fn e402_mended_file_loads() {
+fn e402_fixed_file_loads() {
     let workspace = Workspace::new();
     fs::write(workspace.path("in.tsv"), "a 1\n").unwrap();
     workspace.rejects_file("load in.tsv", "fix the line and load again");
@@ -328,7 +328,7 @@ fn e402_converted_file_loads() {
 }
 
 #[test]
-fn e402_right_name_is_read() {
+fn e402_corrected_path_is_read() {
     let workspace = Workspace::new();
     for (command, content) in [("load ", "a\t1\n"), ("latency file:", "5\n")] {
         fs::write(workspace.path("right"), content).unwrap();
@@ -338,7 +338,7 @@ fn e402_right_name_is_read() {
 }
 
 #[test]
-fn e402_another_name_takes_dump() {
+fn e402_dump_succeeds_with_another_name() {
     let workspace = Workspace::new();
     workspace.rejects_file("dump missing/out.tsv", "check the name");
     workspace.succeeds("dump out.tsv", &[]);
@@ -347,7 +347,7 @@ fn e402_another_name_takes_dump() {
 }
 
 #[test]
-fn e402_marked_heading_is_skipped() {
+fn e402_commented_heading_is_skipped() {
     let workspace = Workspace::new();
     fs::write(workspace.path("ms.txt"), "delay\n5\n").unwrap();
     workspace.rejects_file("latency file:ms.txt", "start other lines with #");

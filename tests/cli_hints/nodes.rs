@@ -216,7 +216,7 @@ fn e148_removed_copy_joins_as_new_node() {
     world.await_members(copy, 2);
 }
 
-/// The first of two nodes is the only voter, so nobody can restore it.
+/// The first of two nodes is the only voter, so no leader can restore it.
 #[test]
 fn e204_only_voter_is_replaced() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! One command after the other.
+//! Basic cluster operations, run one at a time.
 
 use kvsim::api::{Error, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT};
@@ -15,7 +15,7 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> &'static str {
 }
 
 #[test]
-fn the_first_nodes_come_in_one_step() {
+fn initial_nodes_start_immediately() {
     for nodes in [0, 1, 3, 40] {
         let (mut cluster, opened) = Cluster::open(ClusterConfig { nodes, ..small(1) }, Backing::Memory).unwrap();
         assert!(opened.is_new);
@@ -34,7 +34,7 @@ fn the_first_nodes_come_in_one_step() {
 }
 
 #[test]
-fn what_is_put_is_got_and_what_is_deleted_is_gone() {
+fn put_get_delete() {
     let mut cluster = cluster_of(3, ClusterConfig::default());
     let written = cluster.put(b"apple", b"1", &PLAIN).unwrap();
     assert_eq!((written.needed, written.acks.len(), written.existed, written.newer), (2, 2, false, None));
@@ -55,7 +55,7 @@ fn what_is_put_is_got_and_what_is_deleted_is_gone() {
 }
 
 #[test]
-fn a_level_asks_for_as_many_answers_as_it_says() {
+fn consistency_level_sets_required_acks() {
     let mut cluster = cluster_of(3, small(1));
     for (level, needed) in [(Level::One, 1), (Level::Two, 2), (Level::Three, 3), (Level::Quorum, 2), (Level::All, 3)] {
         let written = cluster.put(b"key", level.name().as_bytes(), &at(level)).unwrap();
@@ -119,7 +119,7 @@ fn bad_input_changes_nothing() {
 }
 
 #[test]
-fn the_last_node_with_keys_stays() {
+fn last_node_with_keys_cannot_leave() {
     let mut cluster = cluster_of(1, small(1));
     fill(&mut cluster, 3);
     let error = cluster.remove_node("node1", false).unwrap_err();
@@ -133,7 +133,7 @@ fn the_last_node_with_keys_stays() {
 }
 
 #[test]
-fn one_change_at_a_time() {
+fn concurrent_ring_change_is_rejected() {
     let mut cluster = cluster_of(1, small(1));
     cluster.start_add_node("b", 1.0).unwrap();
     assert_eq!(code(cluster.start_add_node("c", 1.0)), "KV-E301");
@@ -161,7 +161,7 @@ fn one_change_at_a_time() {
 }
 
 #[test]
-fn a_value_with_a_time_to_live_expires() {
+fn value_expires_after_ttl() {
     let mut cluster = cluster_of(3, small(1));
     let ttl = RequestOptions { ttl: Some(Time(50_000)), ..PLAIN };
     cluster.put(b"short", b"1", &ttl).unwrap();
@@ -176,7 +176,7 @@ fn a_value_with_a_time_to_live_expires() {
 }
 
 #[test]
-fn clearing_deletes_everything_once() {
+fn clear_deletes_all_keys() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
     cluster.kill("node2").unwrap();
@@ -191,7 +191,7 @@ fn clearing_deletes_everything_once() {
 }
 
 #[test]
-fn figures_add_up() {
+fn stats_add_up() {
     let mut cluster = cluster_of(4, ClusterConfig::default());
     fill(&mut cluster, 200);
     let stats = cluster.stats();
@@ -215,7 +215,7 @@ fn figures_add_up() {
 }
 
 #[test]
-fn events_tell_the_story_of_an_operation() {
+fn events_trace_an_operation() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
     let kinds: Vec<&str> = cluster.events(100, None, None).unwrap().iter().map(|event| event.kind).collect();
@@ -243,7 +243,7 @@ fn operations_in_flight_are_bounded() {
 }
 
 #[test]
-fn what_is_staged_together_is_committed_together() {
+fn concurrent_puts_use_group_commit() {
     let mut cluster = cluster_of(1, small(1));
     cluster.advance(Time::SECOND);
     // Agents write their promises down: those commits are for no reply.
@@ -262,7 +262,7 @@ fn what_is_staged_together_is_committed_together() {
 }
 
 #[test]
-fn nothing_in_flight_is_said_so() {
+fn step_returns_false_when_idle() {
     let (mut cluster, _) = Cluster::open(small(1), Backing::Memory).unwrap();
     assert!(!cluster.step());
     cluster.advance(Time::SECOND);

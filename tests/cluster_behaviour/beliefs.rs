@@ -1,4 +1,4 @@
-//! What nodes believe: who leads, who is up, who owns what; each by what it was told.
+//! Each node's own view of the leader, liveness and ownership.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ fn death_bound() -> Time {
 }
 
 #[test]
-fn a_leader_is_known_to_all_and_its_death_brings_another() {
+fn leader_report_follows_failover() {
     let mut cluster = settled(1);
     let before = cluster.leader();
     let leader = before.leader.clone().unwrap();
@@ -56,7 +56,7 @@ fn a_leader_is_known_to_all_and_its_death_brings_another() {
 }
 
 #[test]
-fn without_a_majority_of_voters_it_says_who_is_missing_and_what_to_do() {
+fn lost_majority_reports_cause_and_remedy() {
     let mut cluster = settled(2);
     for node in ["node1", "node2", "node3"] {
         cluster.kill(node).unwrap();
@@ -81,7 +81,7 @@ fn without_a_majority_of_voters_it_says_who_is_missing_and_what_to_do() {
 }
 
 #[test]
-fn each_side_of_a_partition_believes_the_other_dead() {
+fn partition_sides_mark_each_other_down() {
     let mut cluster = settled(3);
     cut(&mut cluster);
     cluster.advance(death_bound());
@@ -104,7 +104,7 @@ fn each_side_of_a_partition_believes_the_other_dead() {
 }
 
 #[test]
-fn one_node_is_asked_alone_and_one_that_is_silent_not_at_all() {
+fn views_come_only_from_running_nodes() {
     let mut cluster = settled(4);
     cluster.kill("node2").unwrap();
     cluster.pause("node3").unwrap();
@@ -125,7 +125,7 @@ fn one_node_is_asked_alone_and_one_that_is_silent_not_at_all() {
 }
 
 #[test]
-fn a_suspect_is_neither_up_nor_down_to_an_observer() {
+fn suspect_has_unknown_status() {
     let mut cluster = settled(5);
     cluster.kill("node5").unwrap();
     let suspected =
@@ -137,9 +137,9 @@ fn a_suspect_is_neither_up_nor_down_to_an_observer() {
     assert_eq!(cluster.status()[4].vitality, NodeStatus::Down, "as it is");
 }
 
-/// Ownership is what a node's own topology says, which may be older than the one in force.
+/// A node reports ownership by its own topology, which may be older than the current one.
 #[test]
-fn who_joins_is_told_by_the_topology_of_the_node_that_is_asked() {
+fn status_uses_observers_topology() {
     let mut cluster = settled(6);
     cluster.start_add_node("node6", 1.0).unwrap();
     let phase = |cluster: &Cluster, observer: &str| {
@@ -156,7 +156,7 @@ fn who_joins_is_told_by_the_topology_of_the_node_that_is_asked() {
 }
 
 #[test]
-fn asking_changes_nothing() {
+fn view_queries_have_no_side_effects() {
     let mut cluster = settled(7);
     cut(&mut cluster);
     cluster.advance(Time::SECOND);
@@ -168,7 +168,7 @@ fn asking_changes_nothing() {
 }
 
 #[test]
-fn what_the_control_plane_concludes_reads_as_a_sentence() {
+fn control_plane_events_are_readable() {
     let mut cluster = settled(8);
     cluster.kill("node5").unwrap();
     cluster.advance(death_bound());
@@ -197,9 +197,9 @@ fn what_the_control_plane_concludes_reads_as_a_sentence() {
     assert!(!all.iter().any(|event| chatter(&event.detail)), "what says only that all is well is not kept");
 }
 
-/// One that has stepped down no longer takes itself for the leader, and a dead one is no leader to who knows.
+/// The leader steps down when it loses its majority. Its follower forgets it too.
 #[test]
-fn who_leads_no_longer_is_not_said_to() {
+fn minority_side_reports_no_leader() {
     let mut cluster = settled(1);
     let leader = cluster.leader().leader.unwrap();
     let others: Vec<String> = cluster.members().into_iter().filter(|node| *node != leader).collect();

@@ -1,5 +1,5 @@
-//! The bounds that the control plane states, held by the whole cluster: messages of random length, syncs, timers and all.
-//! By default over 200 seeds; over 1,000 with `--ignored`.
+//! Checks the control plane's time bounds on a whole cluster, with random latency, syncs and timers. Runs 200 seeds by
+//! default, and 1,000 more with `--ignored`.
 
 use std::collections::BTreeSet;
 
@@ -78,19 +78,19 @@ fn speaks_within(options: &MembershipOptions) -> Time {
 }
 
 #[test]
-fn deaths_returns_and_elections_are_seen_in_time() {
+fn detection_and_election_meet_bounds() {
     (0..200).for_each(death_and_return);
 }
 
 #[test]
 #[ignore = "seconds: 1,000 seeds"]
-fn deaths_returns_and_elections_are_seen_in_time_over_a_thousand_seeds() {
+fn bounds_hold_over_1000_seeds() {
     (200..1_200).for_each(death_and_return);
 }
 
 /// MEM-2.
 #[test]
-fn nobody_is_suspected_where_nothing_is_wrong() {
+fn healthy_cluster_suspects_no_node() {
     for seed in 0..30 {
         let mut cluster = cluster(3 + (seed % 5) as usize, seed);
         cluster.advance(Time(20_000_000));
@@ -101,9 +101,9 @@ fn nobody_is_suspected_where_nothing_is_wrong() {
     }
 }
 
-/// The table of the control plane's last row.
+/// Ten of a hundred nodes die at once. This is the last row of the control plane's table.
 #[test]
-fn of_a_hundred_nodes_ten_die_at_once() {
+fn large_cluster_detects_ten_failures() {
     let mut cluster = cluster(100, 1);
     cluster.advance(Time(2_000_000));
     let mut rng = Rng::from_seed(1);
@@ -125,9 +125,9 @@ fn of_a_hundred_nodes_ten_die_at_once() {
     assert!(cluster.check().violations.is_empty());
 }
 
-/// A node that dies again, before its return has been heard of for long, is missed as soon as any other: the observer judges.
+/// A node dies again soon after its restart. The observer checks the detection bound.
 #[test]
-fn who_dies_again_soon_after_a_return_is_missed_in_time() {
+fn flapping_node_is_detected_in_time() {
     for seed in 1..=5 {
         let mut cluster = cluster_of(4, small(seed));
         for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! Random faults against clusters that run themselves, with clients and ring changes at work, and every event judged.
+//! Random faults during client load and ring changes. The invariants are checked after every event.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,19 +102,20 @@ fn campaigns(seeds: std::ops::RangeInclusive<u64>) {
 
 #[test]
 #[ignore = "long: .ci/long has it"]
-fn no_judge_finds_anything_whatever_is_broken() {
+fn invariants_hold_under_random_faults() {
     campaigns(1..=150);
 }
 
 #[test]
 #[ignore = "a minute: a thousand seeds"]
-fn no_judge_finds_anything_over_a_thousand_seeds() {
+fn invariants_hold_over_1000_seeds() {
     campaigns(151..=1_150);
 }
 
-/// MEM-4: who starts after a removal knew nothing of the removed node, and hears of it from one that has yet to learn.
+/// MEM-4: a node restarts after the removal, so it has no record of the removed node. It then gets gossip from a node
+/// that missed the removal.
 #[test]
-fn a_removed_node_does_not_return_in_a_new_process() {
+fn stale_gossip_does_not_revive_removed_node() {
     let mut cluster = cluster_of(5, small(1));
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     cluster.start_remove_node("node5", false).unwrap();
@@ -131,9 +132,9 @@ fn a_removed_node_does_not_return_in_a_new_process() {
     assert_sound(&mut cluster);
 }
 
-/// MEM-5: a bit of every third gossip message is flipped, and nobody believes anything.
+/// MEM-5: every third gossip message has a flipped bit. The views still converge.
 #[test]
-fn damaged_gossip_is_dropped_and_views_agree_all_the_same() {
+fn corrupt_gossip_is_dropped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.corrupt_gossip(33.0);
     cluster.advance(Time(10_000_000));

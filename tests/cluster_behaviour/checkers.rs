@@ -1,4 +1,5 @@
-//! Legal runs that a checker, or the healing of a campaign, once took for violations.
+//! Regression tests for false positives: legal runs that a checker or a campaign's healing phase once reported as
+//! violations.
 //!
 //! Where the order of a few messages matters, a test tries many moments.
 
@@ -75,7 +76,7 @@ fn new_owner_may_drop_overwritten_put() {
 
 /// The floor was all that was left of a delete from the future. Without it, a lower put is accepted.
 #[test]
-fn wiped_disk_takes_its_floor_along() {
+fn wiped_disk_loses_its_floor() {
     let steps = vec![
         Nemesis(NemesisOp::SkewAll(3_600_000_000)),
         request("dall0", PlanOp::Delete),

@@ -15,7 +15,7 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 }
 
 #[test]
-fn no_operation_fails_while_the_ring_changes() {
+fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(100, 0.5)).unwrap();
     cluster.add_node("node4", 1.0).unwrap();
@@ -34,9 +34,10 @@ fn no_operation_fails_while_the_ring_changes() {
     assert_sound(&mut cluster);
 }
 
-/// What modulo would move is set against all copies: both have to be of one moment, or under load it looks small.
+/// The estimate and the number of copies must be taken at the same time. Otherwise the estimate looks too small under
+/// load.
 #[test]
-fn what_modulo_would_move_is_counted_with_the_keys_that_came_meanwhile() {
+fn modulo_estimate_includes_concurrent_writes() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(50, 0.0)).unwrap();
     let report = cluster.add_node("node4", 1.0).unwrap();
@@ -60,7 +61,7 @@ fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
 }
 
 #[test]
-fn what_becomes_of_their_operations_is_counted() {
+fn client_outcomes_are_counted() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(10, 0.0)).unwrap();
     cluster.advance(Time(100_000));
@@ -78,7 +79,7 @@ fn what_becomes_of_their_operations_is_counted() {
 }
 
 #[test]
-fn clients_without_nodes_too_many_or_twice_are_refused() {
+fn invalid_client_runs_are_rejected() {
     assert_eq!(cluster_of(0, small(1)).start_clients(clients(1, 0.5)).unwrap_err().code(), "KV-E135");
     let mut cluster = cluster_of(1, small(1));
     assert_eq!(cluster.start_clients(clients(0, 0.5)).unwrap_err().code(), "KV-E401");
@@ -90,9 +91,9 @@ fn clients_without_nodes_too_many_or_twice_are_refused() {
     cluster.start_clients(clients(1, 0.5)).unwrap();
 }
 
-/// Else a thousand would take minutes to play.
+/// Without the cap, a thousand clients would take minutes to simulate.
 #[test]
-fn however_many_they_are_they_ask_no_more_often_than_can_be_played() {
+fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(1_000, 0.5)).unwrap();
     cluster.advance(Time::SECOND);
@@ -100,9 +101,9 @@ fn however_many_they_are_they_ask_no_more_often_than_can_be_played() {
     assert!((45_000..51_000).contains(&ok), "{ok} in half a second");
 }
 
-/// A node that was down has missed writes, and is asked again as soon as it is up: at ONE it answers alone.
+/// A restarted node has missed writes. At ONE it answers reads alone.
 #[test]
-fn reads_at_one_can_be_stale_and_quorum_reads_never_are() {
+fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
         cluster.start_clients(ClientsOptions { level: Some(level), ..clients(50, 0.5) }).unwrap();
@@ -117,9 +118,9 @@ fn reads_at_one_can_be_stale_and_quorum_reads_never_are() {
     assert_eq!(stale(Level::Quorum), 0);
 }
 
-/// Any node coordinates: a replica may be asked before a write that is acknowledged elsewhere has come to it.
+/// Any node can coordinate, so a read can reach a replica before an acknowledged write does.
 #[test]
-fn a_request_at_one_takes_the_way_to_its_node_and_back() {
+fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
     let options = ClientsOptions { level: Some(Level::One), duration: Time(5_000_000), ..clients(20, 0.5) };
@@ -139,7 +140,7 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 
 /// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
 #[test]
-fn a_pause_is_a_stall() {
+fn pause_is_reported_as_stall() {
     for pause in [Time(300_000), Time(5_000_000)] {
         let mut cluster = cluster_of(3, small(1));
         cluster.start_clients(ClientsOptions { duration: Time::SECOND, ..clients(10, 0.5) }).unwrap();
@@ -158,7 +159,7 @@ fn a_pause_is_a_stall() {
 }
 
 #[test]
-fn a_steady_network_has_no_stall() {
+fn steady_network_has_no_stall() {
     for latency in [Latency::NETWORK, Latency::Constant { ms: 80.0 }] {
         let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
         let report = report_of(&mut cluster, clients(5, 0.5));
@@ -183,7 +184,7 @@ fn clients_and_metrics_agree() {
 }
 
 #[test]
-fn equal_seeds_give_equal_runs() {
+fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));
         for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! Clocks that are wrong by an hour: set back, ahead, and right again.
+//! Large clock skew: clocks that jump back, run ahead, and are corrected.
 
 use kvsim::api::{HealScope, RequestOptions};
 use kvsim::cluster::Cluster;

@@ -1,4 +1,4 @@
-//! Everything stops at once, and is opened again.
+//! Crashes of the whole cluster, and recovery when it is reopened.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, OpenReport) {
     Cluster::open(config.clone(), on(disk)).unwrap()
 }
 
-/// A kill or a loss of power at any step of the very first start: the next finds every node, or begins anew.
+/// After a kill or power loss at any step of the first start, the next start finds every node or begins anew.
 #[test]
-fn a_first_start_that_is_cut_off_leaves_nothing_half_made() {
+fn first_start_is_crash_atomic() {
     let config = ClusterConfig { nodes: 3, ..small(1) };
     let start =
         |disk: &Arc<FaultyDisk>| Cluster::open(config.clone(), Backing::Disk(Arc::clone(disk) as Arc<dyn Disk>));
@@ -54,7 +54,7 @@ fn a_first_start_that_is_cut_off_leaves_nothing_half_made() {
 }
 
 #[test]
-fn what_was_put_before_closing_is_there_after_opening() {
+fn data_survives_clean_reopen() {
     let config = small(1);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -76,7 +76,7 @@ fn what_was_put_before_closing_is_there_after_opening() {
 }
 
 #[test]
-fn what_was_answered_survives_a_crash_without_closing() {
+fn acknowledged_writes_survive_crash() {
     let config = small(2);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -132,24 +132,24 @@ fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Clust
 }
 
 #[test]
-fn a_crash_at_any_event_of_a_join_leaves_one_ring() {
+fn join_is_crash_atomic() {
     crash_at_every_event(&small(1), 3, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 3, 4);
 }
 
 #[test]
-fn a_crash_at_any_event_of_a_removal_leaves_one_ring() {
+fn removal_is_crash_atomic() {
     crash_at_every_event(&small(1), 4, |cluster| cluster.start_remove_node("node2", false).unwrap(), 4, 3);
 }
 
 #[test]
-fn a_crash_at_any_event_leaves_one_ring_of_single_copies() {
+fn unreplicated_ring_changes_are_crash_atomic() {
     let config = ClusterConfig { copies: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);
     crash_at_every_event(&config, 3, |cluster| cluster.start_remove_node("node1", false).unwrap(), 3, 2);
 }
 
 #[test]
-fn nodes_that_were_down_in_the_crash_catch_up() {
+fn down_node_catches_up_after_crash() {
     let config = small(5);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(4, config.clone(), on(&disk));
@@ -167,7 +167,7 @@ fn nodes_that_were_down_in_the_crash_catch_up() {
 }
 
 #[test]
-fn clearing_outlives_a_crash() {
+fn clear_survives_crash() {
     let config = small(6);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -195,7 +195,7 @@ fn crash_without_survivors(config: &ClusterConfig, disk: &MemoryDisk, mut cluste
 }
 
 #[test]
-fn a_joiner_stays_until_a_log_says_that_its_join_was_called_off() {
+fn joiner_is_kept_until_abort_is_logged() {
     let config = small(9);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -207,7 +207,7 @@ fn a_joiner_stays_until_a_log_says_that_its_join_was_called_off() {
 }
 
 #[test]
-fn a_leaver_stays_until_a_log_says_that_it_has_left() {
+fn leaver_is_kept_until_removal_is_logged() {
     let config = small(10);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(4, config.clone(), on(&disk));
@@ -219,7 +219,7 @@ fn a_leaver_stays_until_a_log_says_that_it_has_left() {
 }
 
 #[test]
-fn nothing_is_cleared_while_no_log_can_say_so() {
+fn clear_fails_with_all_nodes_down() {
     let config = small(11);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(2, config.clone(), on(&disk));
@@ -234,7 +234,7 @@ fn nothing_is_cleared_while_no_log_can_say_so() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_told() {
+fn torn_tail_is_truncated_and_reported() {
     let config = small(7);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -249,7 +249,7 @@ fn a_torn_tail_is_cut_and_told() {
 }
 
 #[test]
-fn a_damaged_log_is_refused_or_refilled() {
+fn damaged_log_is_refused_or_restored() {
     let config = small(8);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -275,7 +275,7 @@ fn a_damaged_log_is_refused_or_refilled() {
 }
 
 #[test]
-fn a_members_directory_that_is_gone_is_missed() {
+fn open_detects_missing_node_directory() {
     let config = small(9);
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, config.clone(), on(&disk));
@@ -288,9 +288,9 @@ fn a_members_directory_that_is_gone_is_missed() {
     assert_sound(&mut cluster);
 }
 
-/// It began anew as if it had never promised or held anything, and its answers counted.
+/// Regression: the node started empty, as if it had never voted or stored anything, and its replies counted.
 #[test]
-fn a_log_that_is_gone_is_missed_at_a_restart_too() {
+fn restart_detects_missing_log() {
     for recover_prefix in [false, true] {
         let disk = MemoryDisk::new();
         let mut cluster = cluster_on(3, ClusterConfig { recover_prefix, ..small(9) }, on(&disk));
@@ -365,9 +365,9 @@ fn only_voter_stays_without_successor() {
     assert_sound(&mut cluster);
 }
 
-/// Two of three voters: nobody can be elected, and the operator is told what to do.
+/// Two of three voters lose their logs. No leader can be elected, and the error tells the operator what to do.
 #[test]
-fn where_most_voters_lost_their_promises_an_operator_appoints_others() {
+fn majority_vote_loss_requires_forced_removal() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
@@ -391,9 +391,9 @@ fn where_most_voters_lost_their_promises_an_operator_appoints_others() {
     assert_sound(&mut cluster);
 }
 
-/// Nobody else is there who could have counted its vote.
+/// No other node can have counted its earlier vote.
 #[test]
-fn a_sole_node_that_lost_its_promises_elects_itself() {
+fn single_node_elects_itself_after_vote_loss() {
     for close in [false, true] {
         let (disk, config) = (MemoryDisk::new(), ClusterConfig { recover_prefix: true, ..small(9) });
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
@@ -414,9 +414,9 @@ fn a_sole_node_that_lost_its_promises_elects_itself() {
     }
 }
 
-/// The others may still count its vote by the topology before, in which it was one of several.
+/// The other nodes may still count its vote under the previous topology, which had several voters.
 #[test]
-fn a_sole_voter_that_lost_its_promises_is_taken_out() {
+fn sole_voter_loss_requires_forced_removal() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
@@ -431,9 +431,9 @@ fn a_sole_voter_that_lost_its_promises_is_taken_out() {
     assert_sound(&mut cluster);
 }
 
-/// Who could have voted in its place left while it lost what it promised.
+/// node2 loses its log while node1, the only other node, is leaving.
 #[test]
-fn who_is_left_without_promises_votes_once_it_is_started_alone() {
+fn last_node_regains_vote_after_restart() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
@@ -454,11 +454,11 @@ fn who_is_left_without_promises_votes_once_it_is_started_alone() {
     assert_sound(&mut cluster);
 }
 
-/// Dies in the end of a removal, and again at each step of the start after it: who has left is missed by nobody, for its files go
-/// once a log says that it has left.
+/// Crashes at the end of a removal, and again at each step of the next start. The removed node's files are deleted only
+/// after its removal is logged, so recovery never reports them missing.
 #[test]
 #[ignore = "long: .ci/long has it"]
-fn a_removal_that_ends_at_a_start_survives_another_crash() {
+fn removal_survives_crash_during_recovery() {
     let disk = MemoryDisk::new();
     let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
     let mut cluster = cluster_on(4, config.clone(), on(&disk));
@@ -491,7 +491,7 @@ fn voters(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_directory_is_recovered_with_its_own_settings() {
+fn directory_keeps_its_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
     let backing =
@@ -516,7 +516,7 @@ fn a_directory_is_recovered_with_its_own_settings() {
 }
 
 #[test]
-fn a_member_whose_log_was_taken_away_is_missed() {
+fn open_detects_missing_log() {
     let config = small(5);
     for gone in [&["node2"][..], &["node1", "node2", "node3"]] {
         let disk = MemoryDisk::new();
@@ -535,9 +535,9 @@ fn a_member_whose_log_was_taken_away_is_missed() {
     }
 }
 
-/// A node with a full disk answers reads: what it holds counts, and nobody cries that it is lost.
+/// A node with a full disk still serves reads. Its keys are counted, and `check` does not report them lost.
 #[test]
-fn what_is_on_full_disks_is_neither_hidden_nor_lost() {
+fn data_on_full_disks_still_counts() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let backing = Backing::Disk(Arc::clone(&disk) as Arc<dyn Disk>);
     let mut cluster = cluster_on(3, small(6), backing);
@@ -562,10 +562,9 @@ fn what_is_on_full_disks_is_neither_hidden_nor_lost() {
     assert_sound(&mut cluster);
 }
 
-/// A kill in the middle of a clearing that some logs have taken in: the next start completes it, and nothing that was
-/// cleared is asked for.
+/// The cluster is killed when only some nodes have logged the clear.
 #[test]
-fn a_clearing_that_some_logs_know_of_is_complete_at_the_next_start() {
+fn partial_clear_completes_on_reopen() {
     let config = ClusterConfig { nodes: 3, ..small(1) };
     let written = MemoryDisk::new();
     let (mut cluster, _) = Cluster::open(config.clone(), on(&written)).unwrap();

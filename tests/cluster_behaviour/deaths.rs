@@ -1,4 +1,4 @@
-//! Nodes that are killed, stay away, return, or are given up.
+//! Node failures: kill, restart and forced removal.
 
 use kvsim::api::{Error, HealScope, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
@@ -11,7 +11,7 @@ use super::{assert_filled, at, cluster_of, fill, small};
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 
 #[test]
-fn a_quorum_survives_one_death_and_not_two() {
+fn quorum_tolerates_only_one_failure() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.kill("node1").unwrap();
@@ -48,7 +48,7 @@ fn a_quorum_survives_one_death_and_not_two() {
 }
 
 #[test]
-fn a_node_that_returns_has_what_it_had_and_is_repaired_by_reads() {
+fn restarted_node_recovers_and_catches_up() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.kill("node2").unwrap();
@@ -66,7 +66,7 @@ fn a_node_that_returns_has_what_it_had_and_is_repaired_by_reads() {
 }
 
 #[test]
-fn what_only_a_minority_holds_is_repaired_before_it_is_read() {
+fn read_repair_spreads_minority_write() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node1").unwrap();
     cluster.kill("node2").unwrap();
@@ -83,7 +83,7 @@ fn what_only_a_minority_holds_is_repaired_before_it_is_read() {
 }
 
 #[test]
-fn what_was_only_staged_dies_with_the_process() {
+fn kill_drops_uncommitted_write() {
     let mut cluster = cluster_of(1, small(1));
     let id = cluster.start_put(b"k", b"v", &PLAIN).unwrap();
     while cluster.events(1, None, Some("local")).unwrap().is_empty() {
@@ -98,7 +98,7 @@ fn what_was_only_staged_dies_with_the_process() {
 }
 
 #[test]
-fn the_clients_of_a_dead_coordinator_wait_until_their_deadline() {
+fn requests_to_dead_coordinator_time_out() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 1);
     let via = RequestOptions { via: Some("node1".to_owned()), level: Some(Level::All), ttl: None };
@@ -116,7 +116,7 @@ fn the_clients_of_a_dead_coordinator_wait_until_their_deadline() {
 }
 
 #[test]
-fn a_process_started_at_once_gives_no_version_twice() {
+fn immediate_restart_reuses_no_version() {
     let mut cluster = cluster_of(1, small(1));
     let first = cluster.start_put(b"k", b"1", &PLAIN).unwrap();
     cluster.kill("node1").unwrap();
@@ -134,7 +134,7 @@ fn timeouts(error: &Error, _: Level) -> bool {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_however_nodes_die() {
+fn random_kills_lose_no_acknowledged_write() {
     for seed in 0..30 {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
@@ -157,7 +157,7 @@ fn nothing_acknowledged_is_lost_however_nodes_die() {
 }
 
 #[test]
-fn a_node_that_missed_ring_changes_hands_over_when_it_returns() {
+fn restarted_node_hands_off_lost_ranges() {
     for seed in 0..5 {
         let mut cluster = cluster_of(4, small(seed));
         fill(&mut cluster, 60);
@@ -175,7 +175,7 @@ fn a_node_that_missed_ring_changes_hands_over_when_it_returns() {
 }
 
 #[test]
-fn a_node_that_takes_over_must_be_up() {
+fn removal_aborts_if_receiver_is_down() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, 60);
     cluster.kill("node3").unwrap();
@@ -189,7 +189,7 @@ fn a_node_that_takes_over_must_be_up() {
 }
 
 #[test]
-fn where_nobody_takes_over_one_may_be_down() {
+fn removal_without_transfer_tolerates_down_node() {
     // Every node has every key.
     let mut cluster = cluster_of(4, ClusterConfig { copies: 5, ..small(1) });
     fill(&mut cluster, 60);
@@ -220,7 +220,7 @@ fn only_node1_has_the_keys() -> Cluster {
 }
 
 #[test]
-fn a_node_whose_heirs_are_down_keeps_what_nobody_takes() {
+fn node_keeps_data_until_receivers_return() {
     let mut cluster = only_node1_has_the_keys();
     let report = cluster.restart("node1").unwrap();
     assert_eq!(report.notes.len(), 1, "{report:?}");
@@ -238,10 +238,10 @@ fn a_node_whose_heirs_are_down_keeps_what_nobody_takes() {
     }
 }
 
-/// What a returned node could not hand over nobody else has. A change that would give it the range again, and is called
-/// off, takes nothing from it; when the heirs are back it hands over.
+/// node1 has the only copy of keys that it could not hand off yet. A rejected change that would return the range to
+/// node1 must not drop them. node1 hands them off when the receivers are back.
 #[test]
-fn a_forced_removal_of_an_heir_takes_nothing_from_who_waits_for_it() {
+fn rejected_removal_keeps_pending_handoff_data() {
     let mut cluster = only_node1_has_the_keys();
     let holds = |cluster: &Cluster| cluster.keys(Some("node1")).unwrap().len();
     assert_eq!(cluster.restart("node1").unwrap().notes.len(), 1);
@@ -265,7 +265,7 @@ fn a_forced_removal_of_an_heir_takes_nothing_from_who_waits_for_it() {
 }
 
 #[test]
-fn a_dead_node_is_removed_by_force_only() {
+fn removing_dead_node_requires_force() {
     let mut cluster = cluster_of(4, small(2));
     fill(&mut cluster, 60);
     cluster.kill("node2").unwrap();
@@ -284,7 +284,7 @@ fn a_dead_node_is_removed_by_force_only() {
 }
 
 #[test]
-fn what_a_node_removed_by_force_alone_had_is_named() {
+fn forced_removal_reports_lost_keys() {
     let mut cluster = cluster_of(3, ClusterConfig { copies: 1, ..small(2) });
     fill(&mut cluster, 30);
     let held = cluster.keys(Some("node2")).unwrap();
@@ -302,8 +302,9 @@ fn what_a_node_removed_by_force_alone_had_is_named() {
     assert_eq!(cluster.remove_node("node3", true).unwrap_err().code(), "KV-E136");
 }
 
+/// The leaving node has the only copy of its keys, and keeps them.
 #[test]
-fn a_node_that_dies_while_it_leaves_stays_with_what_it_alone_has() {
+fn removal_aborts_if_leaver_dies() {
     let mut cluster = cluster_of(4, small(4));
     let others = ["node2", "node3", "node4"];
     others.iter().for_each(|node| cluster.kill(node).unwrap());
@@ -329,7 +330,7 @@ fn a_node_that_dies_while_it_leaves_stays_with_what_it_alone_has() {
 }
 
 #[test]
-fn a_change_that_needs_the_dead_is_called_off() {
+fn join_aborts_without_replica_quorum() {
     let mut cluster = cluster_of(6, small(1));
     fill(&mut cluster, 20);
     cluster.kill("node5").unwrap();
@@ -348,7 +349,7 @@ fn a_change_that_needs_the_dead_is_called_off() {
 }
 
 #[test]
-fn deaths_in_the_middle_of_a_change_lose_nothing() {
+fn kills_during_ring_change_lose_nothing() {
     for seed in 0..40 {
         let mut rng = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
@@ -378,9 +379,10 @@ fn deaths_in_the_middle_of_a_change_lose_nothing() {
     }
 }
 
-/// From ReadBoth on a change cannot be called off. Whoever returns while it needs another is told so, and at once.
+/// From `ReadBoth` on, a change cannot be aborted. A restart during a blocked change returns at once, and names the
+/// nodes that the change needs.
 #[test]
-fn a_node_that_returns_behind_a_blocked_change_says_for_whom_it_waits() {
+fn restart_reports_blocking_ring_change() {
     for stage in ["reading both", "retiring"] {
         let mut cluster = cluster_of(4, small(1));
         fill(&mut cluster, 40);
@@ -417,7 +419,7 @@ fn a_node_that_returns_behind_a_blocked_change_says_for_whom_it_waits() {
 }
 
 #[test]
-fn an_answer_is_of_the_kind_that_was_asked_for() {
+fn report_type_matches_request() {
     let mut cluster = cluster_of(1, small(1));
     let (put, get) = (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
     cluster.advance(Time(3_000_000));
@@ -425,9 +427,9 @@ fn an_answer_is_of_the_kind_that_was_asked_for() {
     assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
 }
 
-/// A stricter detector waits longer before it suspects: in proportion, by the exponential model.
+/// By the exponential model, the time to suspicion is proportional to the threshold.
 #[test]
-fn conviction_is_a_setting() {
+fn phi_threshold_scales_detection_time() {
     let suspected = |convict_at: f64| {
         let mut config = small(1);
         config.agents.membership.detector.convict_at = convict_at;
@@ -444,9 +446,9 @@ fn conviction_is_a_setting() {
     assert!(strict.0 > usual.0 * 3 / 2 && strict.0 < usual.0 * 5 / 2, "{usual:?}, {strict:?}");
 }
 
-/// The leader sees to a node that it hears of, and to no other: who is cut off hands over when it is heard.
+/// The leader starts a handoff only for a node that it can reach.
 #[test]
-fn a_node_that_returns_unheard_hands_over_when_it_is_heard() {
+fn partitioned_restart_hands_off_after_heal() {
     let mut cluster = cluster_of(4, small(2));
     fill(&mut cluster, 30);
     cluster.kill("node4").unwrap();
@@ -489,9 +491,9 @@ fn assert_kept(cluster: &mut Cluster, key: &[u8]) {
     assert_sound(cluster);
 }
 
-/// KV-1: what was acknowledged at ONE may be at the leaver alone.
+/// KV-1: the leaving node may have the only copy of a write at ONE.
 #[test]
-fn a_leaver_that_nobody_reaches_stays() {
+fn removal_aborts_if_leaver_is_unreachable() {
     let (mut cluster, key) = stored_at_node2_alone();
     let silent = cluster.remove_node("node2", false).unwrap_err();
     assert!(matches!(&silent, Error::ChangeAborted { label } if label == "node2"), "{silent:?}");
@@ -501,9 +503,9 @@ fn a_leaver_that_nobody_reaches_stays() {
     assert_kept(&mut cluster, &key);
 }
 
-/// By ReadBoth its data is copied, and a write at ONE has one of the new replicas beside it.
+/// By `ReadBoth` its data is copied, and a write at ONE also reaches one of the new replicas.
 #[test]
-fn a_leaver_that_falls_silent_on_its_way_out_takes_nothing_along() {
+fn leaver_partitioned_after_copy_loses_nothing() {
     let (mut cluster, key) = stored_at_node2_alone();
     cluster.heal(HealScope::All);
     cluster.advance(Time::SECOND);

@@ -22,7 +22,7 @@ fn faulty() -> (Arc<FaultyDisk>, Cluster) {
 }
 
 #[test]
-fn a_full_disk_reads_and_takes_no_write_until_restarted() {
+fn full_disk_is_read_only_until_restart() {
     let (disk, mut cluster) = faulty();
     // The observer would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
@@ -54,7 +54,7 @@ fn a_full_disk_reads_and_takes_no_write_until_restarted() {
 }
 
 #[test]
-fn a_failed_flush_stops_the_node() {
+fn failed_sync_stops_node() {
     let (disk, mut cluster) = faulty();
     disk.fail_syncs(SyncFault::Always);
     // The ring change syncs on every node.
@@ -109,7 +109,7 @@ impl Disk for Stubborn {
 }
 
 #[test]
-fn files_of_a_node_that_left_may_remain_and_the_operator_is_told() {
+fn undeletable_node_files_are_reported() {
     let disk = MemoryDisk::new();
     let stubborn = || Backing::Disk(Arc::new(Stubborn(disk.clone())));
     let mut cluster = cluster_on(3, small(1), stubborn());
@@ -141,9 +141,9 @@ fn new_node_moves_old_directory_aside() {
     assert_sound(&mut cluster);
 }
 
-/// Whose log has failed is started again by `restart` alone, as its errors say.
+/// The error advises `restart`, so that must work without a `kill` first.
 #[test]
-fn a_node_whose_log_has_failed_can_be_restarted() {
+fn restart_recovers_failed_log() {
     let mut cluster = cluster_of(3, small(1));
     cluster.set_disk("node2", Some(DiskFault::Full)).unwrap();
     let _ = cluster.put(b"key", b"value", &at(Level::All));
@@ -156,9 +156,9 @@ fn a_node_whose_log_has_failed_can_be_restarted() {
     assert_eq!(cluster.check().violations, Vec::<String>::new());
 }
 
-/// One whose log has failed plans with the newest topology, so its views and hints follow it too.
+/// A node with a failed log routes by the newest topology. Its views and hints must follow that topology too.
 #[test]
-fn who_cannot_log_a_topology_knows_it_all_the_same() {
+fn node_with_failed_log_tracks_topology() {
     for steps in (0..300).step_by(6) {
         let mut cluster = cluster_of(3, ClusterConfig { copies: 2, ..small(1) });
         fill(&mut cluster, 10);
@@ -188,9 +188,9 @@ fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
     assert_sound(&mut cluster);
 }
 
-/// Some logs may have room for the first notes of a start, and others not.
+/// Some logs may have room for their startup records while others do not.
 #[test]
-fn a_full_disk_opens_for_reading() {
+fn full_disk_opens_read_only() {
     let filled = MemoryDisk::new();
     let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(filled.clone())));
     fill(&mut cluster, 10);
@@ -229,9 +229,9 @@ fn a_full_disk_opens_for_reading() {
     assert!((10..60).contains(&only_read), "{only_read}");
 }
 
-/// Who has yet to log the newest topology answers nothing by it, and no read is wrong.
+/// A node that has not logged the newest topology rejects requests under it. No read returns a wrong value.
 #[test]
-fn a_disk_that_is_full_in_the_middle_of_a_ring_change_opens() {
+fn full_disk_opens_during_ring_change() {
     for steps in (0..600).step_by(20) {
         let written = MemoryDisk::new();
         let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(written.clone())));

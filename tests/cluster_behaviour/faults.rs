@@ -1,5 +1,5 @@
-//! Faults that are turned on, each alone and many at once: what clients are told, what the operator sees, and that
-//! nothing acknowledged is lost.
+//! Injected faults, alone and combined. Checks client errors and operator reports, and that no acknowledged write is
+//! lost.
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{DiskFault, Error, Fault, HealScope, RequestOptions};
@@ -32,7 +32,7 @@ fn replica_and_stranger(cluster: &Cluster, key: &[u8]) -> (String, String) {
 }
 
 #[test]
-fn the_side_with_a_quorum_serves_and_the_other_is_told_who_is_unreachable() {
+fn only_majority_side_serves_quorum() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
     let report = cluster.partition(&sides("node1 | node2 node3"), false).unwrap();
@@ -52,9 +52,10 @@ fn the_side_with_a_quorum_serves_and_the_other_is_told_who_is_unreachable() {
     assert_sound(&mut cluster);
 }
 
-/// KV-6: what the coordinator believes decides. It is told why nobody can be had, and gossip corrects it.
+/// KV-6: the coordinator decides by its own view, and sends nothing. The error says why each replica is unreachable.
+/// Gossip corrects the view after the partition heals.
 #[test]
-fn a_coordinator_that_believes_too_few_alive_sends_nothing() {
+fn coordinator_fails_fast_without_quorum() {
     let gossip = MembershipOptions::default();
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 5);
@@ -85,7 +86,7 @@ fn a_coordinator_that_believes_too_few_alive_sends_nothing() {
 }
 
 #[test]
-fn a_suspect_may_yet_answer_and_is_asked() {
+fn suspects_still_receive_requests() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
     cluster.kill("node3").unwrap();
@@ -98,7 +99,7 @@ fn a_suspect_may_yet_answer_and_is_asked() {
 }
 
 #[test]
-fn who_is_on_no_side_talks_to_both() {
+fn unlisted_node_reaches_both_sides() {
     let mut cluster = cluster_of(3, small(1));
     let report = cluster.partition(&sides("node1 | node3"), false).unwrap();
     assert_eq!(report.bystanders, ["node2"]);
@@ -112,7 +113,7 @@ fn who_is_on_no_side_talks_to_both() {
 }
 
 #[test]
-fn a_partition_of_one_way_loses_only_that_way() {
+fn one_way_partition_drops_one_direction() {
     let mut cluster = cluster_of(2, ClusterConfig { copies: 2, ..small(1) });
     cluster.partition(&sides("node1 | node2"), true).unwrap();
     // The request is lost on its way there; the other way its answer is.
@@ -127,7 +128,7 @@ fn a_partition_of_one_way_loses_only_that_way() {
 }
 
 #[test]
-fn what_is_on_its_way_when_a_partition_begins_is_lost() {
+fn partition_drops_in_flight_messages() {
     let mut cluster = cluster_of(3, small(1));
     let before = cluster.metrics().messages.dropped;
     let id = cluster.start_put(b"apple", b"1", &via("node1", Level::All)).unwrap();
@@ -141,7 +142,7 @@ fn what_is_on_its_way_when_a_partition_begins_is_lost() {
 }
 
 #[test]
-fn names_on_both_sides_and_of_nobody_are_refused() {
+fn faults_reject_invalid_nodes() {
     let mut cluster = cluster_of(2, small(1));
     assert_eq!(cluster.partition(&sides("node1 | node1"), false).unwrap_err().code(), "KV-E401");
     assert_eq!(cluster.partition(&sides("node1 | node9"), false).unwrap_err().code(), "KV-E133");
@@ -159,7 +160,7 @@ fn names_on_both_sides_and_of_nobody_are_refused() {
 }
 
 #[test]
-fn what_is_dropped_is_sent_again_and_what_is_duplicated_counts_once() {
+fn requests_tolerate_drops_and_duplicates() {
     let mut cluster = cluster_of(3, small(1));
     cluster.drop_messages(20.0);
     cluster.duplicate_messages(20.0);
@@ -185,7 +186,7 @@ fn what_is_dropped_is_sent_again_and_what_is_duplicated_counts_once() {
 }
 
 #[test]
-fn latency_and_slowness_are_felt_and_end() {
+fn latency_faults_apply_until_healed() {
     let mut cluster = cluster_of(3, small(1));
     let took = |cluster: &mut Cluster| cluster.put(b"apple", b"1", &at(Level::All)).unwrap().took.0;
     cluster.set_latency(Latency::parse("const:5").unwrap());
@@ -206,7 +207,7 @@ fn latency_and_slowness_are_felt_and_end() {
 }
 
 #[test]
-fn a_paused_replica_is_up_and_plays_what_waited() {
+fn resumed_replica_processes_queued_messages() {
     let mut cluster = cluster_of(3, small(1));
     cluster.pause("node3").unwrap();
     assert_eq!(cluster.pause("node3").unwrap_err().code(), "KV-E136");
@@ -225,7 +226,7 @@ fn a_paused_replica_is_up_and_plays_what_waited() {
 }
 
 #[test]
-fn clients_of_a_paused_coordinator_time_out() {
+fn requests_to_paused_coordinator_time_out() {
     let mut cluster = cluster_of(3, small(1));
     let early = cluster.start_put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
     cluster.pause("node1").unwrap();
@@ -248,7 +249,7 @@ fn clients_of_a_paused_coordinator_time_out() {
 }
 
 #[test]
-fn a_kill_ends_a_pause_and_what_waited_is_lost() {
+fn kill_ends_pause() {
     let mut cluster = cluster_of(3, small(1));
     cluster.pause("node2").unwrap();
     cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
@@ -261,7 +262,7 @@ fn a_kill_ends_a_pause_and_what_waited_is_lost() {
 }
 
 #[test]
-fn the_messages_that_wait_are_bounded() {
+fn paused_node_queue_is_bounded() {
     let mut cluster = cluster_of(3, ClusterConfig { timeout: Time(5_000_000), ..small(1) });
     cluster.pause("node3").unwrap();
     let started: Vec<_> = (0..3_000)
@@ -278,7 +279,7 @@ fn the_messages_that_wait_are_bounded() {
 }
 
 #[test]
-fn a_ring_change_waits_for_paused_nodes_and_says_so() {
+fn ring_change_waits_for_paused_nodes() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 20);
     cluster.start_add_node("node4", 1.0).unwrap();
@@ -300,9 +301,10 @@ fn a_ring_change_waits_for_paused_nodes_and_says_so() {
     assert_sound(&mut cluster);
 }
 
-/// The clock has not followed a version from the future, and must do so when its time comes near.
+/// The coordinator's clock ignored a version from the future. It must advance past that version once its timestamp is
+/// near.
 #[test]
-fn a_write_is_above_what_its_coordinator_holds() {
+fn write_supersedes_coordinators_version() {
     let mut cluster = cluster_of(3, small(4));
     cluster.watch(true);
     cluster.skew("node1", -200_000).unwrap();
@@ -318,7 +320,7 @@ fn a_write_is_above_what_its_coordinator_holds() {
 }
 
 #[test]
-fn a_write_lost_to_skew_is_counted() {
+fn write_lost_to_skew_is_counted() {
     let mut cluster = cluster_of(5, small(1));
     let (replica, stranger) = replica_and_stranger(&cluster, b"apple");
     cluster.skew(&replica, 400_000).unwrap();
@@ -335,7 +337,7 @@ fn a_write_lost_to_skew_is_counted() {
 }
 
 #[test]
-fn disks_are_full_or_fail_until_they_are_mended_and_the_node_restarted() {
+fn disk_faults_need_heal_and_restart() {
     let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Always, ..small(1) });
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.set_disk("node2", Some(DiskFault::Failing)).unwrap();
@@ -362,7 +364,7 @@ fn disks_are_full_or_fail_until_they_are_mended_and_the_node_restarted() {
 }
 
 #[test]
-fn a_power_loss_leaves_what_is_wrong_with_the_disk() {
+fn disk_fault_survives_power_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.set_disk("node1", Some(DiskFault::Full)).unwrap();
     cluster.power_loss("node1").unwrap();
@@ -443,27 +445,27 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_whatever_the_network_and_the_processes_do() {
+fn acknowledged_writes_survive_random_faults() {
     for seed in 1..=12 {
         campaign(seed, false);
     }
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_when_clocks_and_disks_are_wrong_too() {
+fn acknowledged_writes_survive_clock_and_disk_faults() {
     for seed in 1..=12 {
         campaign(seed, true);
     }
 }
 
 #[test]
-fn equal_seeds_break_alike() {
+fn fault_runs_are_deterministic() {
     assert_eq!(campaign(3, true), campaign(3, true));
     assert_ne!(campaign(3, true), campaign(4, true));
 }
 
 #[test]
-fn of_conflicting_writes_at_one_the_newest_wins_and_the_other_is_told() {
+fn newest_write_wins_and_conflict_is_reported() {
     let mut cluster = cluster_of(3, small(1));
     let sides = [vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]];
     cluster.put(b"apple", b"first", &at(Level::All)).unwrap();

@@ -1,5 +1,4 @@
-//! Nodes that are dead for good, removed together: what a survivor had stays, what none had is named, and the account is
-//! exact.
+//! Forced removal of permanently dead nodes. Data on the survivors is kept, and lost keys are reported exactly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +22,9 @@ fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {
     labels
 }
 
-/// What it alone has goes with it, and its operator is told.
+/// Keys that only this node holds are lost, and the loss is reported.
 #[test]
-fn a_dead_node_that_returns_while_it_is_removed_still_goes() {
+fn forced_removal_completes_despite_restart() {
     let mut cluster = cluster_of(4, copies(3, 5));
     fill(&mut cluster, 10);
     let (one, alone) = (Some(Level::One), cluster.locate(b"alone").unwrap().replicas[0].clone());
@@ -43,7 +42,7 @@ fn a_dead_node_that_returns_while_it_is_removed_still_goes() {
 
 /// The forced removal of the only voter is interrupted after the appointment of its successor.
 #[test]
-fn a_dismissed_voter_that_returns_agrees_on_nothing() {
+fn dismissed_voter_cannot_elect_itself() {
     let mut cluster = cluster_of(2, copies(3, 5));
     fill(&mut cluster, 10);
     cluster.kill("node1").unwrap();
@@ -64,7 +63,7 @@ fn a_dismissed_voter_that_returns_agrees_on_nothing() {
 }
 
 #[test]
-fn appointment_survives_a_power_loss_before_its_sync() {
+fn unsynced_appointment_survives_power_loss() {
     let mut cluster = cluster_of(2, copies(3, 5));
     fill(&mut cluster, 10);
     cluster.advance(Time::SECOND);
@@ -99,7 +98,7 @@ fn survivor_that_missed_terms() -> Cluster {
 }
 
 #[test]
-fn former_voter_with_a_later_term_follows_the_appointed_leader() {
+fn higher_term_voter_follows_appointed_leader() {
     let mut cluster = survivor_that_missed_terms();
     cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
     cluster.remove_node("node1", true).unwrap_err();
@@ -111,7 +110,7 @@ fn former_voter_with_a_later_term_follows_the_appointed_leader() {
 }
 
 #[test]
-fn join_ends_under_an_appointed_leader_with_an_earlier_term() {
+fn join_ends_under_lower_term_appointee() {
     let mut cluster = survivor_that_missed_terms();
     cluster.remove_node("node1", true).unwrap();
     cluster.start_add_node("node3", 1.0).unwrap();
@@ -147,7 +146,7 @@ fn dead_nodes_are_removed_together() {
 }
 
 #[test]
-fn a_dead_node_that_is_not_named_is_told_of_with_the_way_out() {
+fn error_names_other_dead_nodes() {
     let mut cluster = cluster_of(5, copies(3, 9));
     fill(&mut cluster, 60);
     let both = killed(&mut cluster, &[1, 2]);
@@ -162,8 +161,9 @@ fn a_dead_node_that_is_not_named_is_told_of_with_the_way_out() {
     assert_sound(&mut cluster);
 }
 
+/// Several nodes can be removed together only by force, and only if they are down. At least one node must remain.
 #[test]
-fn only_dead_nodes_leave_together_and_never_all() {
+fn batch_removal_rejects_invalid_node_sets() {
     let mut cluster = cluster_of(4, copies(3, 3));
     fill(&mut cluster, 20);
     let mut labels = killed(&mut cluster, &[1, 2]);
@@ -189,7 +189,7 @@ fn only_dead_nodes_leave_together_and_never_all() {
 }
 
 #[test]
-fn a_plan_for_dead_nodes_is_what_their_removal_does() {
+fn plan_matches_forced_removal() {
     let mut cluster = cluster_of(6, copies(3, 8));
     fill(&mut cluster, 100);
     let labels = killed(&mut cluster, &[2, 5]);
@@ -211,10 +211,10 @@ fn a_plan_for_dead_nodes_is_what_their_removal_does() {
     assert!((report.fair_share - 1.0 / 3.0).abs() < 1e-9);
 }
 
-/// Puts at quorum while nodes are killed and some come back, then the dead are removed: of every key the newest version
-/// that a survivor had is what a quorum reads.
+/// Writes at quorum while nodes are killed and restarted, and then removes the dead nodes. A quorum read must return
+/// the newest version that any survivor had.
 #[test]
-fn what_a_survivor_had_is_read_after_any_deaths() {
+fn forced_removal_keeps_survivors_newest_versions() {
     for seed in 1..=40 {
         let mut rng = Rng::from_seed(seed);
         let (nodes, of) = (3 + rng.below(5), 1 + rng.below(5));
@@ -264,9 +264,9 @@ fn what_a_survivor_had_is_read_after_any_deaths() {
     }
 }
 
-/// Who is refused must not have changed who votes: the dead could return and elect as before.
+/// The dead voters may return and elect a leader as before.
 #[test]
-fn a_removal_that_cannot_be_leaves_the_voters_as_they_were() {
+fn rejected_removal_keeps_voters() {
     type Breaking = fn(&mut Cluster);
     let cases: [(Breaking, &[&str]); 5] = [
         // Two other voters are down too, and may return.

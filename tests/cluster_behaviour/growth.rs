@@ -24,8 +24,9 @@ fn change(cluster: &mut Cluster, clients: &mut Workload) {
     assert_eq!(report.between_others, 0, "{report:?}");
 }
 
+/// A request may fail only if the ring has fewer nodes than its consistency level needs.
 #[test]
-fn no_operation_fails_while_nodes_come_and_go() {
+fn scaling_up_and_down_stays_available() {
     for seed in 0..10 {
         let config = ClusterConfig { seed, vnodes: 16, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();

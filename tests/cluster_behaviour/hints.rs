@@ -1,4 +1,4 @@
-//! HINT-1 and HINT-2: what a coordinator keeps for replicas out of reach, and what becomes of it.
+//! Hinted handoff (HINT-1, HINT-2): how a coordinator stores, delivers and drops hints.
 
 use kvsim::api::{Error, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
@@ -36,7 +36,7 @@ fn assert_holds(cluster: &mut Cluster) {
 }
 
 #[test]
-fn hints_are_delivered_when_their_node_is_back() {
+fn hints_are_delivered_after_restart() {
     let mut cluster = missed(small(1));
     assert_eq!((hints(&cluster).created, hints(&cluster).pending), (5, 5));
     assert_holds(&mut cluster);
@@ -49,7 +49,7 @@ fn hints_are_delivered_when_their_node_is_back() {
 }
 
 #[test]
-fn who_was_silent_gets_a_hint_at_the_deadline() {
+fn replica_timeout_creates_hint() {
     let mut cluster = cluster_of(3, small(2));
     cluster.kill("node2").unwrap();
     let report = cluster.put(b"key", b"new", &via("node1")).unwrap();
@@ -63,7 +63,7 @@ fn who_was_silent_gets_a_hint_at_the_deadline() {
 }
 
 #[test]
-fn a_hint_is_no_acknowledgement() {
+fn hint_does_not_count_toward_quorum() {
     let mut cluster = missed(small(3));
     let kept = hints(&cluster).created;
     let refused = cluster.put(b"key", b"new", &at(Level::All));
@@ -77,7 +77,7 @@ fn a_hint_is_no_acknowledgement() {
 }
 
 #[test]
-fn hints_go_with_the_process_that_keeps_them() {
+fn hints_are_lost_with_coordinator() {
     let mut cluster = missed(small(4));
     cluster.kill("node1").unwrap();
     assert_eq!((hints(&cluster).ended(HintOutcome::Lost), hints(&cluster).pending), (5, 0));
@@ -89,7 +89,7 @@ fn hints_go_with_the_process_that_keeps_them() {
 }
 
 #[test]
-fn hints_for_a_node_that_left_go_to_the_current_replicas() {
+fn hints_for_removed_node_are_redirected() {
     let mut cluster = cluster_of(5, small(5));
     cluster.kill("node2").unwrap();
     cluster.advance(NOTICED);
@@ -122,7 +122,7 @@ fn hints_are_bounded_and_expire() {
 }
 
 #[test]
-fn a_clearing_makes_hints_too_old() {
+fn clear_invalidates_hints() {
     let mut cluster = missed(small(7));
     cluster.clear_data().unwrap();
     cluster.restart("node2").unwrap();
@@ -133,7 +133,7 @@ fn a_clearing_makes_hints_too_old() {
 }
 
 #[test]
-fn a_partition_that_heals_has_its_hints_delivered_by_both_sides() {
+fn hints_are_delivered_after_partition_heals() {
     let mut cluster = cluster_of(5, small(8));
     cluster
         .partition(&[vec!["node1".into(), "node2".into(), "node3".into()], vec!["node4".into(), "node5".into()]], false)

@@ -1,4 +1,4 @@
-//! Commands that somebody stops: the cluster is as sound as after any other event.
+//! Interrupted commands leave the cluster consistent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +17,7 @@ fn stopped(cluster: &mut Cluster) -> Arc<AtomicBool> {
 }
 
 #[test]
-fn a_ring_change_goes_on_by_itself() {
+fn interrupted_ring_change_continues() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     let flag = stopped(&mut cluster);
@@ -41,7 +41,7 @@ fn a_ring_change_goes_on_by_itself() {
 }
 
 #[test]
-fn time_stops_where_it_is() {
+fn interrupt_stops_advance() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_put(b"a", b"1", &kvsim::api::RequestOptions::default()).unwrap();
     let flag = stopped(&mut cluster);
@@ -55,7 +55,7 @@ fn time_stops_where_it_is() {
 }
 
 #[test]
-fn clearing_is_not_left_half_done() {
+fn clear_completes_despite_interrupt() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     stopped(&mut cluster);
@@ -65,7 +65,7 @@ fn clearing_is_not_left_half_done() {
 }
 
 #[test]
-fn a_restart_that_is_stopped_serves_in_the_end() {
+fn interrupted_restart_eventually_serves() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     cluster.kill("node3").unwrap();

@@ -1,6 +1,5 @@
-//! Leaders that go while they carry out a change of the ring: killed, paused, cut off, at every stage. Another is elected,
-//! the change is completed or comes to nothing whole (MOVE-4), and no client fails but those whose coordinator the
-//! leader was.
+//! Leader failures at every stage of a ring change: kill, pause and partition. A new leader is elected, and the change
+//! completes or is rolled back (MOVE-4). Only requests that the old leader coordinated may fail.
 
 use kvsim::api::{Error, HealScope, KillStage};
 use kvsim::cluster::Cluster;
@@ -197,46 +196,46 @@ fn strike_over_seeds(blow: Blow) {
 }
 
 #[test]
-fn a_leader_that_is_killed_leaves_a_whole_ring() {
+fn ring_change_survives_leader_kill() {
     strike_over_seeds(Blow::Kill);
 }
 
 #[test]
-fn a_leader_that_stands_still_leaves_a_whole_ring() {
+fn ring_change_survives_leader_pause() {
     strike_over_seeds(Blow::Pause);
 }
 
 #[test]
-fn a_leader_that_is_cut_off_leaves_a_whole_ring() {
+fn ring_change_survives_leader_partition() {
     strike_over_seeds(Blow::CutOff);
 }
 
 #[test]
-fn a_leader_that_nobody_hears_leaves_a_whole_ring() {
+fn ring_change_survives_leader_outbound_partition() {
     strike_over_seeds(Blow::Mute);
 }
 
 #[test]
-fn a_leader_that_hears_nobody_leaves_a_whole_ring() {
+fn ring_change_survives_leader_inbound_partition() {
     strike_over_seeds(Blow::Deaf);
 }
 
 #[test]
-fn a_leader_that_leaves_and_dies_on_the_way_leaves_a_whole_ring() {
+fn leader_removal_survives_leader_failure() {
     for blow in [Blow::Kill, Blow::CutOff] {
         strike_at_every_stage(1, 60, blow, Work::RemoveLeader);
     }
 }
 
-/// It is voted out by what it proposed, and has only to tell of it: the next leader does that instead.
+/// The leader has committed its own removal, but has not told all nodes. The next leader does that.
 #[test]
-fn a_leader_that_has_left_and_is_cut_off_before_it_told_all_leaves_a_whole_ring() {
+fn leader_removal_survives_partition_before_broadcast() {
     strike_at_every_stage(10, 260, Blow::CutOff, Work::RemoveLeader);
 }
 
 #[test]
 #[ignore = "minutes: every 20 events of a change, over ten seeds"]
-fn leaders_go_at_every_moment() {
+fn ring_change_survives_leader_fault_sweep() {
     for blow in [Blow::Kill, Blow::Pause, Blow::CutOff, Blow::Mute, Blow::Deaf] {
         for work in [Work::Add, Work::Remove, Work::RemoveLeader] {
             for seed in 10..20 {
@@ -247,7 +246,7 @@ fn leaders_go_at_every_moment() {
 }
 
 #[test]
-fn the_leader_leaves_and_another_is_elected() {
+fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
         let (leader, before) = (scene.start(Work::RemoveLeader), scene.term);
@@ -261,7 +260,7 @@ fn the_leader_leaves_and_another_is_elected() {
 }
 
 #[test]
-fn two_leaders_die_one_after_the_other() {
+fn join_survives_two_leader_failures() {
     for seed in 0..4 {
         for events in [0, 40, 120, 250] {
             let case = format!("seed {seed}, {events} events");
@@ -296,9 +295,9 @@ fn two_leaders_die_one_after_the_other() {
     }
 }
 
-/// The operator's last resort: most of those who vote are gone for good.
+/// The operator's last resort: a majority of the voters is permanently dead.
 #[test]
-fn a_majority_of_the_voters_is_removed_by_force() {
+fn forced_removal_recovers_lost_majority() {
     for seed in 0..5 {
         let mut scene = Scene::new(6, seed);
         let mut dead = vec![scene.leader.clone()];
@@ -320,9 +319,9 @@ fn a_majority_of_the_voters_is_removed_by_force() {
     }
 }
 
-/// Whoever leads a change waits for nothing but answers: when nobody is left to answer, time does not run away.
+/// A leader only waits for replies. When all nodes are dead, no timer keeps virtual time running.
 #[test]
-fn when_all_die_in_the_middle_of_a_change_nothing_is_left_to_happen() {
+fn dead_cluster_goes_idle_during_change() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, KEYS);
     cluster.start_add_node("node4", 1.0).unwrap();
@@ -341,9 +340,9 @@ fn when_all_die_in_the_middle_of_a_change_nothing_is_left_to_happen() {
     assert_sound(&mut cluster);
 }
 
-/// A leader that takes itself out of the ring cannot seat the voters that the ring then wants: the next one does.
+/// A leader that removes itself cannot adjust the voters afterwards. The next leader does that.
 #[test]
-fn the_voters_are_an_odd_number_again_when_the_leader_has_left() {
+fn voter_count_is_odd_after_leader_leaves() {
     let mut cluster = cluster_of(5, small(1));
     cluster.advance(Time::SECOND);
     let leader = cluster.leader().leader.unwrap();
@@ -353,9 +352,9 @@ fn the_voters_are_an_odd_number_again_when_the_leader_has_left() {
     assert_sound(&mut cluster);
 }
 
-/// What a new leader has to see to comes before what its operator wants of it, and neither is forgotten.
+/// A new leader finishes its pending work first, and then runs the operator's request. Neither is dropped.
 #[test]
-fn leaders_leave_one_after_the_other() {
+fn successive_leaders_can_be_removed() {
     let mut cluster = cluster_of(6, small(1));
     fill(&mut cluster, KEYS);
     for left in [5, 4, 3, 2, 1] {
@@ -369,10 +368,9 @@ fn leaders_leave_one_after_the_other() {
     assert_sound(&mut cluster);
 }
 
-/// What a node could not hand over because one receiver was out of its reach is handed over when it is not, though the
-/// leader heard of both all the while.
+/// A handoff fails because its receiver is partitioned from the sender. The leader can reach both nodes the whole time.
 #[test]
-fn what_is_owed_is_handed_over_after_the_healing() {
+fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, KEYS);
     for node in ["node1", "node2", "node3", "node4"] {
@@ -387,9 +385,9 @@ fn what_is_owed_is_handed_over_after_the_healing() {
     assert_sound(&mut cluster);
 }
 
-/// A change that has lost its leader is neither refused nor done.
+/// A change that has lost its leader is neither rejected nor complete. It resumes when the nodes restart.
 #[test]
-fn a_change_without_a_leader_says_so() {
+fn leaderless_change_reports_blocked() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, KEYS);
     cluster.kill_at("node1", KillStage::Copying, false).unwrap();
@@ -407,7 +405,7 @@ fn a_change_without_a_leader_says_so() {
 }
 
 #[test]
-fn a_doomed_node_dies_once_and_lives_on_after_a_healing() {
+fn kill_at_fires_once_unless_healed() {
     let mut cluster = cluster_of(3, small(1));
     assert_eq!(cluster.kill_at("nobody", KillStage::Settled, false).unwrap_err().code(), "KV-E133");
     cluster.kill_at("node2", KillStage::Settled, false).unwrap();

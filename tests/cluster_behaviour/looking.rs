@@ -1,4 +1,4 @@
-//! Looking at a cluster: plans, shares, figures and stories. None of it changes anything.
+//! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
 use kvsim::api::{Explanation, MessageEnd, NodeStatus, OpReport, RequestOptions, TracedMessage};
 use kvsim::cluster::Cluster;
@@ -10,7 +10,7 @@ use super::{at, cluster_of, fill, small};
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 
 #[test]
-fn a_plan_says_what_the_change_then_does_and_changes_nothing() {
+fn plan_predicts_change_without_side_effects() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 500);
     let (hash, now) = (cluster.event_hash(), cluster.now());
@@ -39,10 +39,10 @@ fn a_plan_says_what_the_change_then_does_and_changes_nothing() {
     assert!((leaving.balance_after.0 - after.0).abs() < 1e-9 && (leaving.balance_after.1 - after.1).abs() < 1e-9);
 }
 
-/// While nobody writes, what is planned is what is done: by pair, in keys and bytes, and no more than has to be. Where there
-/// are fewer nodes than copies the joiner merges from all, and the plan names another donor than the first to send.
+/// Without concurrent writes, the plan matches the join for each pair of nodes, in keys and bytes. With fewer nodes
+/// than replicas the joiner merges from all nodes, and the planned donor is not the first to send.
 #[test]
-fn plans_come_true_whatever_the_seed() {
+fn planned_transfers_match_actual_join() {
     for seed in 1..=12 {
         let mut cluster = cluster_of(1 + (seed % 5) as u32, small(seed));
         for key in 0..200_u64 {
@@ -67,7 +67,7 @@ fn plans_come_true_whatever_the_seed() {
 }
 
 #[test]
-fn a_change_under_way_says_what_it_is_and_how_far_it_has_come() {
+fn ring_change_reports_progress() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 100);
     assert!(cluster.change_under_way().is_none());
@@ -85,7 +85,7 @@ fn a_change_under_way_says_what_it_is_and_how_far_it_has_come() {
 }
 
 #[test]
-fn a_plan_names_every_member_and_its_share_before_and_after() {
+fn plan_lists_shares_before_and_after() {
     let mut cluster = cluster_of(3, small(1));
     cluster.kill("node2").unwrap();
     let plan = cluster.plan_add_node("node0", 1.0).unwrap();
@@ -102,7 +102,7 @@ fn a_plan_names_every_member_and_its_share_before_and_after() {
 }
 
 #[test]
-fn a_plan_is_refused_as_the_change_would_be() {
+fn plan_rejects_invalid_changes() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
     assert_eq!(cluster.plan_add_node("NODE1", 1.0).unwrap_err().code(), "KV-E134");
@@ -115,7 +115,7 @@ fn a_plan_is_refused_as_the_change_would_be() {
 }
 
 #[test]
-fn ownership_adds_up_to_the_copies() {
+fn ownership_sums_to_replica_count() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, 20);
     let status = cluster.status();
@@ -141,7 +141,7 @@ fn ownership_adds_up_to_the_copies() {
 }
 
 #[test]
-fn metrics_count_each_kind_by_its_end() {
+fn metrics_count_outcomes_per_operation() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 50);
     for number in 0..20 {
@@ -172,7 +172,7 @@ fn metrics_count_each_kind_by_its_end() {
 }
 
 #[test]
-fn metrics_by_coordinator_add_up_to_those_of_the_cluster() {
+fn coordinator_metrics_sum_to_totals() {
     let mut cluster = cluster_of(3, small(1));
     let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..PLAIN };
     cluster.put(b"a", b"1", &via("node2")).unwrap();
@@ -204,7 +204,7 @@ fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
 }
 
 #[test]
-fn a_story_has_every_message_of_its_operation() {
+fn explain_traces_every_message() {
     let mut cluster = cluster_of(3, small(1));
     let story = explain(&mut cluster, "explain put apple 1");
     let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
@@ -228,7 +228,7 @@ fn a_story_has_every_message_of_its_operation() {
 }
 
 #[test]
-fn a_story_tells_what_was_lost_and_what_is_still_on_its_way() {
+fn explain_shows_undelivered_messages() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
     cluster.advance(Time::SECOND);
@@ -249,9 +249,9 @@ fn a_story_tells_what_was_lost_and_what_is_still_on_its_way() {
     assert!(story.messages.iter().any(|message| matches!(message.end, MessageEnd::Lost(_))));
 }
 
-/// Without a word the copies in all would seem to be all.
+/// Without the note, the total number of copies would look complete.
 #[test]
-fn figures_say_whose_copies_they_leave_out() {
+fn stats_name_uncounted_down_nodes() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 10);
     assert_eq!((cluster.stats().copies, cluster.stats().notes), (30, Vec::<String>::new()));

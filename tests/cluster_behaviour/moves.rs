@@ -1,4 +1,4 @@
-//! How much a ring change moves: what it must, counted at the receivers, and nothing between the others.
+//! Data movement in ring changes: only the minimum is copied, and nothing moves between uninvolved nodes.
 
 use kvsim::api::{RequestOptions, RingChangeReport};
 use kvsim::cluster::{Cluster, ClusterConfig};
@@ -21,9 +21,10 @@ fn held(cluster: &Cluster, node: &str) -> u64 {
     cluster.keys(Some(node)).unwrap().len() as u64
 }
 
-/// E302 is decided behind the last write: whenever a put comes, it finds no node, or the node stays with it.
+/// Either the put is acknowledged and the removal fails with KV-E302, or the node leaves and the put fails with
+/// KV-E135.
 #[test]
-fn the_last_node_stays_with_what_was_put_while_it_was_leaving() {
+fn concurrent_put_aborts_last_node_removal() {
     let (mut stayed, mut left) = (0, 0);
     for events in 0.. {
         let mut cluster = cluster_of(1, small(events));
@@ -63,8 +64,9 @@ fn the_last_node_stays_with_what_was_put_while_it_was_leaving() {
     assert!(stayed > 0 && left > 0, "stayed {stayed}, left {left}");
 }
 
+/// Tombstones and expired values do not block the removal.
 #[test]
-fn the_last_node_leaves_with_tombstones_and_what_has_expired() {
+fn last_node_leaves_without_live_keys() {
     let mut cluster = cluster_of(1, small(1));
     cluster.put(b"deleted", b"v", &PLAIN).unwrap();
     cluster.delete(b"deleted", &PLAIN).unwrap();
@@ -78,7 +80,7 @@ fn the_last_node_leaves_with_tombstones_and_what_has_expired() {
 }
 
 #[test]
-fn weighted_nodes_come_and_go_with_the_least_copying() {
+fn weighted_ring_changes_copy_the_minimum() {
     for seed in 0..3 {
         let mut cluster = cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
         fill(&mut cluster, 300);
@@ -104,7 +106,7 @@ fn weighted_nodes_come_and_go_with_the_least_copying() {
 }
 
 #[test]
-fn a_node_gets_its_share() {
+fn joiner_gets_its_weighted_share() {
     let mut cluster = cluster_of(3, ClusterConfig { copies: 1, ..ClusterConfig::default() });
     fill(&mut cluster, 3_000);
     let report = cluster.add_node("big", 3.0).unwrap();
@@ -115,13 +117,13 @@ fn a_node_gets_its_share() {
 }
 
 #[test]
-fn ten_thousand_keys_on_four_nodes_and_a_fifth() {
+fn join_rebalances_10k_keys() {
     grow(10_000);
 }
 
 #[test]
 #[ignore = "a hundred thousand keys take a minute unoptimised"]
-fn a_hundred_thousand_keys_on_four_nodes_and_a_fifth() {
+fn join_rebalances_100k_keys() {
     grow(100_000);
 }
 

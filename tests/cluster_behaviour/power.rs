@@ -1,4 +1,4 @@
-//! Power losses: what was not synced is gone, and nobody answers as if it were still there.
+//! Power loss: unsynced data is lost, and a node serves no reads until it is restored.
 
 use std::collections::BTreeMap;
 
@@ -30,9 +30,9 @@ fn is_gone_note(note: &str) -> bool {
     note.contains("lost power before it synced")
 }
 
-/// It could get nothing back without the dead one, and the dead one could not go without it.
+/// node5 cannot be restored without the dead node2. The removal of node2 must not wait for node5 in turn.
 #[test]
-fn who_waits_for_a_disk_that_is_gone_goes_on_once_its_node_is_removed() {
+fn removing_wiped_peer_unblocks_recovery() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 40);
     cluster.advance(Time::SECOND);
@@ -48,9 +48,9 @@ fn who_waits_for_a_disk_that_is_gone_goes_on_once_its_node_is_removed() {
     assert_sound(&mut cluster);
 }
 
-/// A flipped bit is found when its node starts, or lies where nothing is read any more.
+/// A flipped bit is detected at startup, unless it is in data that is never read again.
 #[test]
-fn a_log_that_rots_is_refused_or_given_up_as_far_as_it_is_bad() {
+fn corrupt_log_is_refused_or_truncated() {
     let mut codes: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..SEEDS {
         let recover_prefix = seed % 2 == 0;
@@ -73,7 +73,7 @@ fn a_log_that_rots_is_refused_or_given_up_as_far_as_it_is_bad() {
 }
 
 #[test]
-fn one_power_loss_at_any_moment_loses_nothing() {
+fn single_power_loss_loses_no_write() {
     let (mut torn, mut unsynced) = (0_u64, 0);
     for seed in 0..SEEDS {
         let mut random = Rng::from_seed(seed);
@@ -133,9 +133,9 @@ impl Written {
     }
 }
 
-/// One value of each key, so that what is read is what was acknowledged, or nothing.
+/// Each key is written once, so a read returns the acknowledged value or nothing.
 #[test]
-fn three_power_losses_at_once_lose_what_the_ledger_says_and_nothing_else() {
+fn total_power_loss_reports_exact_losses() {
     let (mut gone, mut kept) = (0, 0);
     for seed in 0..SEEDS {
         let mut random = Rng::from_seed(seed);
@@ -179,7 +179,7 @@ fn three_power_losses_at_once_lose_what_the_ledger_says_and_nothing_else() {
 }
 
 #[test]
-fn a_node_that_lost_power_answers_no_read_before_it_has_merged() {
+fn recovering_node_serves_no_reads() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.put(b"key1", b"newer", &at(Level::All)).unwrap();
@@ -201,9 +201,9 @@ fn a_node_that_lost_power_answers_no_read_before_it_has_merged() {
     assert_sound(&mut cluster);
 }
 
-/// If it is dead for good, nothing else ends the waiting.
+/// If the awaited node is permanently dead, only its removal ends the wait.
 #[test]
-fn the_node_that_a_recovering_one_waits_for_can_be_removed_by_force() {
+fn forced_removal_unblocks_recovery() {
     let mut cluster = cluster_of(4, small(2));
     fill(&mut cluster, 20);
     cluster.kill("node4").unwrap();
@@ -219,7 +219,7 @@ fn the_node_that_a_recovering_one_waits_for_can_be_removed_by_force() {
 }
 
 #[test]
-fn what_the_policy_had_synced_survives() {
+fn sync_policy_bounds_power_loss() {
     let lost = |sync, after: Time| {
         let mut cluster = cluster_of(3, ClusterConfig { sync, ..small(3) });
         fill(&mut cluster, 10);
@@ -239,9 +239,9 @@ fn what_the_policy_had_synced_survives() {
     assert!(unsynced > 0 && gone > 0, "{unsynced} {gone}");
 }
 
-/// The host's syncs are not the nodes', and what a node has lost it knows in the next session too.
+/// A sync by the host does not count as a sync by the node. The next session still knows that the node lost data.
 #[test]
-fn a_power_loss_outlives_the_session() {
+fn lost_data_is_restored_after_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let backing = || Backing::Directory {
         locked: LockedDir::lock(&directory.path().join("data")).unwrap(),
@@ -264,9 +264,9 @@ fn a_power_loss_outlives_the_session() {
     assert_sound(&mut cluster);
 }
 
-/// Everything dies at once with a node that has lost data and is not started again yet.
+/// The whole cluster is killed before the node that lost power restarts.
 #[test]
-fn a_power_loss_outlives_a_kill_of_everything() {
+fn lost_data_is_restored_after_crash() {
     let disk = MemoryDisk::new();
     let backing = |disk: &MemoryDisk| Backing::Disk(std::sync::Arc::new(disk.clone()));
     let mut cluster = cluster_on(3, small(5), backing(&disk));
@@ -280,9 +280,9 @@ fn a_power_loss_outlives_a_kill_of_everything() {
     assert_sound(&mut cluster);
 }
 
-/// The contract counts the replicas that there were when the power failed, not those that came later.
+/// The checker counts the replicas at the time of the power loss, not those that joined later.
 #[test]
-fn a_reported_loss_is_no_violation_once_the_ring_has_grown() {
+fn reported_loss_stays_legal_after_growth() {
     for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;
         for seed in 0..10 {
@@ -304,16 +304,16 @@ fn a_reported_loss_is_no_violation_once_the_ring_has_grown() {
 }
 
 #[test]
-fn power_fails_only_where_there_is_some() {
+fn power_loss_requires_running_node() {
     let mut cluster = cluster_of(3, small(6));
     cluster.kill("node1").unwrap();
     assert_eq!(cluster.power_loss("node1").unwrap_err().code(), "KV-E136");
     assert_eq!(cluster.power_loss("node9").unwrap_err().code(), "KV-E133");
 }
 
-/// In the middle of a ring change, at every few events of it: the change ends, and nothing is lost.
+/// Each seed picks a moment and a node. The ring change must end.
 #[test]
-fn a_power_loss_during_a_ring_change_loses_nothing() {
+fn power_loss_during_join_loses_nothing() {
     for seed in 0..40 {
         let mut random = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
@@ -342,9 +342,10 @@ fn a_power_loss_during_a_ring_change_loses_nothing() {
     }
 }
 
-/// The second power loss takes pages of the restore, and the leader goes on with the next ones.
+/// The second power loss drops pages that were already restored, while the leader continues with later pages. The node
+/// must still get every key.
 #[test]
-fn a_node_that_loses_power_at_any_moment_of_its_restore_gets_every_key() {
+fn restore_survives_second_power_loss() {
     for moment in 0.. {
         let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Never, ..small(1) });
         cluster.advance(Time::SECOND);
@@ -366,7 +367,7 @@ fn a_node_that_loses_power_at_any_moment_of_its_restore_gets_every_key() {
 }
 
 #[test]
-fn a_delete_that_is_lost_with_a_dead_node_is_reported() {
+fn forced_removal_reports_lost_delete() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"a", b"old", &at(Level::All)).unwrap();
     cluster.kill("node2").unwrap();

@@ -1,4 +1,4 @@
-//! Repair on demand, and by the leader itself.
+//! Anti-entropy repair, manual and periodic.
 
 use kvsim::api::{DiskFault, Error, HealScope, RequestOptions};
 use kvsim::cluster::ClusterConfig;
@@ -12,7 +12,7 @@ use super::{at, cluster_of, fill, small};
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 
 #[test]
-fn one_pass_makes_the_replicas_equal_and_a_second_moves_nothing() {
+fn repair_converges_in_one_pass() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 200);
     cluster.kill("node2").unwrap();
@@ -43,7 +43,7 @@ fn one_pass_makes_the_replicas_equal_and_a_second_moves_nothing() {
 }
 
 #[test]
-fn who_does_not_answer_is_left_out_and_named() {
+fn repair_skips_and_reports_down_nodes() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 10);
     cluster.kill("node3").unwrap();
@@ -57,7 +57,7 @@ fn who_does_not_answer_is_left_out_and_named() {
 }
 
 #[test]
-fn a_tombstone_goes_when_every_replica_has_it_and_not_before() {
+fn tombstone_purge_waits_for_all_replicas() {
     let mut cluster = cluster_of(4, small(1));
     fill(&mut cluster, 100);
     cluster.kill("node2").unwrap();
@@ -83,7 +83,7 @@ fn a_tombstone_goes_when_every_replica_has_it_and_not_before() {
 }
 
 #[test]
-fn a_leader_repairs_once_a_minute() {
+fn leader_repairs_every_minute() {
     // Without hints nobody else brings node3 what it misses.
     let hints = HintOptions { capacity: 0, ..HintOptions::default() };
     let mut cluster = cluster_of(3, ClusterConfig { hints, ..small(1) });
@@ -104,9 +104,9 @@ fn a_leader_repairs_once_a_minute() {
     assert_sound(&mut cluster);
 }
 
-/// A node that gains a range takes its floor over: a version that was deleted there for good does not come back through it.
+/// A new owner inherits the range's floor, so a purged key cannot come back through it.
 #[test]
-fn a_floor_goes_with_its_range() {
+fn floor_moves_with_its_range() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, 60);
     for number in 0..30 {
@@ -124,9 +124,9 @@ fn a_floor_goes_with_its_range() {
     assert_sound(&mut cluster);
 }
 
-/// KV-7 and REP-2 through faults: nodes away, partitions, power losses, joins and removals, repairs in between.
+/// KV-7 and REP-2 under kills, power losses, joins, removals and repairs.
 #[test]
-fn what_was_deleted_at_quorum_stays_deleted() {
+fn quorum_deletes_survive_faults() {
     for seed in 1..=8 {
         let mut cluster = cluster_of(4, small(seed));
         let mut rng = Rng::from_seed(seed);
@@ -177,10 +177,10 @@ fn what_was_deleted_at_quorum_stays_deleted() {
     }
 }
 
-/// What one node alone acknowledged, at ONE, before it lost the range to another that knows nothing of it, is no older than
-/// what repair may forget: no floor is raised while somebody is away.
+/// A partitioned node has the only copy of writes at ONE, and then loses their range. No floor is raised while a member
+/// is unreachable, so the writes survive.
 #[test]
-fn a_floor_does_not_shut_out_what_a_member_that_is_away_has_acknowledged() {
+fn floor_spares_partitioned_nodes_writes() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 60);
     let others = (1..5).map(|number| format!("node{number}")).collect();
@@ -208,9 +208,10 @@ fn a_floor_does_not_shut_out_what_a_member_that_is_away_has_acknowledged() {
     assert_sound(&mut cluster);
 }
 
-/// A delete whose client heard nothing may take effect nevertheless, and its tombstone go: then nobody misses the value.
+/// A delete that failed for its client may still take effect, and its tombstone may be purged. The checker must not
+/// report the value as lost.
 #[test]
-fn a_delete_in_doubt_that_came_true_is_no_loss() {
+fn indeterminate_delete_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"key", b"value", &PLAIN).unwrap();
     for node in ["node2", "node3"] {
@@ -229,9 +230,9 @@ fn a_delete_in_doubt_that_came_true_is_no_loss() {
     assert_sound(&mut cluster);
 }
 
-/// A clearing that has no leader any more when its operator is told may be agreed on later.
+/// A clear that failed for lack of a leader may still be committed later.
 #[test]
-fn a_clearing_that_takes_effect_late_is_known() {
+fn indeterminate_clear_is_not_data_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"key", b"value", &PLAIN).unwrap();
     cluster.advance(Time::SECOND);

@@ -43,19 +43,19 @@ fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {
 }
 
 #[test]
-fn two_runs_of_one_seed_are_one_run() {
+fn same_seed_gives_same_run() {
     let one = story(1, Backing::Memory, false);
     assert_eq!(story(1, Backing::Memory, false), one);
     assert_ne!(story(2, Backing::Memory, false).0, one.0);
 }
 
 #[test]
-fn looking_changes_nothing() {
+fn inspection_does_not_affect_run() {
     assert_eq!(story(3, Backing::Memory, true), story(3, Backing::Memory, false));
 }
 
 #[test]
-fn it_does_not_matter_where_the_files_are() {
+fn disk_and_memory_runs_match() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
     let backing =

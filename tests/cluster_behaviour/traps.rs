@@ -1,4 +1,4 @@
-//! Faults that hit one moment: a chosen message, a rare branch, a clock that is set back before a sync.
+//! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
 use kvsim::api::KillStage;
 use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
@@ -9,7 +9,7 @@ use super::workload::assert_sound;
 use super::{at, cluster_of, small};
 
 #[test]
-fn a_trap_strikes_once_and_at_its_message() {
+fn trap_fires_once_on_nth_message() {
     let kill = TrapEffect::Kill { power_loss: false, down_for: Time(120_000) };
     // A put is sent again every 50 ms.
     for (effect, tens_of_ms) in [(TrapEffect::Lose, 5), (TrapEffect::Delay(Time(20_000)), 2), (kill, 15)] {
@@ -24,7 +24,7 @@ fn a_trap_strikes_once_and_at_its_message() {
 }
 
 #[test]
-fn rare_branches_keep_hints_where_nothing_is_broken() {
+fn rare_branches_create_hints_without_faults() {
     for rare_branches in [false, true] {
         let mut cluster = cluster_of(3, ClusterConfig { rare_branches, ..small(1) });
         (0..100).for_each(|key| drop(cluster.put(&[key], b"1", &at(Level::One)).unwrap()));
@@ -35,7 +35,7 @@ fn rare_branches_keep_hints_where_nothing_is_broken() {
 }
 
 #[test]
-fn the_last_write_is_synced_whatever_the_wall_clock_does() {
+fn clock_step_does_not_delay_sync() {
     let mut cluster = cluster_of(1, small(1));
     cluster.advance_part(Time::SECOND);
     for (key, skew) in [(b"a", 0), (b"b", -50_000)] {
@@ -46,9 +46,10 @@ fn the_last_write_is_synced_whatever_the_wall_clock_does() {
     assert_eq!(cluster.power_loss("node1").unwrap().unsynced_bytes, 0);
 }
 
-/// node1 commits that it is the only voter, and loses that with its power. It cannot know, so it needs the former voters.
+/// node1 commits that it is the only voter, and then loses that commit in a power loss. So it still needs the former
+/// voters, and having no leader is not a violation.
 #[test]
-fn a_commit_that_no_running_node_knows_promises_no_leader() {
+fn lost_voter_commit_allows_no_election() {
     let mut cluster = cluster_of(3, small(1));
     for node in ["node1", "node3"] {
         cluster.kill_at(node, KillStage::Settled, true).unwrap();

@@ -1,5 +1,4 @@
-//! Simulated clients: each asks, waits for its answer, notes it, asks again. Every value is written once, so a history
-//! can be judged.
+//! Closed-loop test clients that record a history. Every written value is unique, so the history can be checked.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Bits that rot in one node's log while its cluster is down, or while it runs.
+//! Flips bits in one node's log, while the cluster is down and while it runs.
 //!
 //! Down: the start is refused with the right code and changes nothing, and `--recover prefix` then has every key from the
 //! other replicas, on that node too; or what rotted is taken for the incomplete end it looks like, and no key is missed.
@@ -24,7 +24,7 @@ struct Tally {
 }
 
 #[test]
-fn bit_rot() {
+fn bit_rot_is_detected() {
     let row = Row::begin("bit rot");
     let disk = founded();
     let logs = disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/"));

@@ -1,5 +1,4 @@
-//! A node's store dies at every step of everything it does with its disk: appending, rolling, merging, taking part in a ring
-//! change, being opened, being recovered.
+//! Crashes a store at every disk operation of appends, segment rolls, merges, ring changes, opening and recovery.
 //!
 //! What is found must be what the log's records 1 to j say, for a j between what was promised and what was asked for,
 //! merged or not (WAL-1 to WAL-4); and it must stay found, and the store go on. What they say is known from a run
@@ -19,7 +18,7 @@ use crate::Row;
 use crate::crashes::{Points, Remains, everywhere};
 
 #[test]
-fn crash_points_of_a_store() {
+fn store_survives_every_crash_point() {
     let row = Row::begin("crash points of a store");
     let mut points = Points::default();
     for work in works() {

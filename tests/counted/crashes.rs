@@ -1,4 +1,4 @@
-//! A machine that dies at every step it takes with its disk, and again at every step of what it does after that.
+//! Crash-point harness: crashes a scenario at every disk operation, and again at every disk operation of the recovery.
 //!
 //! A step is a call that changes something. The call has no effect, half of one, or all of it and nobody hears. Then the
 //! process is gone and the system has the rest; or the power is, and of what was not synced is left: nothing; a

@@ -1,6 +1,5 @@
-//! `kill -9` of the real program on real files, anywhere: in its first start, between puts and inside them, in a ring
-//! change, in a recovery from the kill before. Then it is started again: every put whose answer was read is there, or a
-//! later one of the same key, and `check` finds nothing.
+//! Sends `kill -9` to the real program on real files: during its first start, puts, ring changes and recovery. After a
+//! restart every acknowledged put, or a later put of the same key, must be there, and `check` must pass.
 //!
 //! When a kill comes is the machine's choice: so many answers read, and then so many turns of a loop.
 
@@ -33,7 +32,7 @@ struct Tally {
 }
 
 #[test]
-fn real_kills() {
+fn acknowledged_puts_survive_sigkill() {
     let directories = if is_hour() { 400 } else { 5 };
     let row = Row::begin("real kill -9");
     let tallies = on_all_cores(directories, kill_and_recover);

@@ -1,5 +1,5 @@
-//! Logs of all shapes, cut at every byte and with every bit flipped: refused with the right code and left alone, or cut
-//! back to the records before the damage, by a rule that is written here from the specification (WAL-5).
+//! Truncates random logs at every byte, and flips every bit. The log must be refused with the right code and left
+//! unchanged, or truncated before the damage. The expected result follows the specification (WAL-5).
 //!
 //! One case is beyond the format: of a merged segment whose file ends early between two records nothing tells that there
 //! were more.
@@ -17,7 +17,7 @@ use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange
 use crate::{Row, grouped, is_hour, on_all_cores};
 
 #[test]
-fn log_damage() {
+fn damaged_log_is_refused_or_truncated() {
     let (logs, least) = if is_hour() { (1_500, 10_000_000) } else { (6, 39_000) };
     let row = Row::begin("log damage");
     let mut all = Tally::default();

@@ -1,5 +1,5 @@
-//! Everything that reads what others wrote, given what nobody should have written: lines at the prompt, logs, gossip,
-//! topologies, ballots, frames. It is refused or read as one thing, and never panics: `tests/fuzzing` says it in full.
+//! Feeds malformed input to every parser: prompt lines, logs, gossip, topologies, ballots and frames. Each input is
+//! rejected or parsed unambiguously, and never causes a panic. `tests/fuzzing` defines the properties.
 //!
 //! Most input is made of parts that are right and then damaged; bytes alone seldom get past the first check.
 
@@ -10,7 +10,7 @@ use crate::properties::{grammar, log_records, messages};
 use crate::{Row, is_hour, on_all_cores};
 
 #[test]
-fn hostile_inputs() {
+fn parsers_survive_hostile_input() {
     let parts = if is_hour() { 1_500 } else { 10 };
     let row = Row::begin("hostile inputs");
     let judged = on_all_cores(parts, |seed| {

@@ -1,5 +1,5 @@
-//! The machine of a whole cluster dies at every step that a start, a join or a removal takes with its disk, clients at work:
-//! what is found is the old ring or the new one (MOVE-4), and every key that was acknowledged.
+//! Crashes the whole cluster at every disk operation of a start, a join and a removal, under client load. Recovery must
+//! find the old ring or the new one (MOVE-4), and every acknowledged key.
 //!
 //! Under `always`, so that a power loss may take nothing that was acknowledged either.
 
@@ -19,7 +19,7 @@ const KEYS: u64 = 6;
 const USUAL: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 
 #[test]
-fn crash_points_of_ring_changes() {
+fn ring_changes_survive_every_crash_point() {
     let row = Row::begin("crash points of a cluster");
     let mut points = Points::default();
     points.add(dies(0, 3, |_| {}));

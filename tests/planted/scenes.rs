@@ -1,5 +1,5 @@
-//! Short runs for bugs that the campaign meets too rarely: what has to come together is brought together. The seed decides
-//! the rest. Each gives what is violated at its end.
+//! Scripted scenarios for bugs that a random campaign hits too rarely. Each sets up the conditions for its bug, and the
+//! seed decides the rest. Each returns the violations found at its end.
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 

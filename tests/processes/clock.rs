@@ -15,7 +15,7 @@ fn libfaketime() -> Option<PathBuf> {
 
 #[test]
 #[ignore = "needs libfaketime: .ci/run has it"]
-fn writes_and_expiry_survive_step_back() {
+fn writes_and_expiry_survive_backward_clock_step() {
     let (place, mut world) = (TempDir::new().unwrap(), World::new());
     let (offset, next) = (place.path().join("offset"), place.path().join("next"));
     // A node must never read half a file.

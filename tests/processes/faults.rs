@@ -1,4 +1,4 @@
-//! Faults at random on processes whose clients go on, and whether one order of the operations explains what these saw.
+//! Injects random faults into real processes under client load, and checks that the history is linearizable.
 //!
 //! Nodes are killed and started again, also at other ports, stand still and go on, join and leave; links between them are cut, and
 //! disks run full. The seed draws the faults and the requests; how they meet is the machine's, so a seed need not find again what it
@@ -21,10 +21,10 @@ use kvsim::internals::types::rng::{Rng, RngStreams};
 use super::load::Over;
 use super::world::{self, Client, Links, Node, SmallDisk, World};
 
-/// `KVSIM_SECONDS` is another time for the faults, `KVSIM_SEED` a seed that was printed.
+/// `KVSIM_SECONDS` sets how long faults are injected. `KVSIM_SEED` reuses a printed seed.
 #[test]
 #[ignore = "takes two minutes and more"]
-fn one_order_explains_what_clients_saw_through_faults() {
+fn history_is_linearizable_under_random_faults() {
     let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let seed = number("KVSIM_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
     let time = Duration::from_secs(number("KVSIM_SECONDS").unwrap_or(120));

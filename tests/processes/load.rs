@@ -1,4 +1,4 @@
-//! What happens to a cluster while clients are at work.
+//! Tests joins, removals and crashes of real processes under client load.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -8,7 +8,7 @@ use super::world::{self, Client, Node, World};
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_fourth_joins_and_one_leaves_under_load_and_no_operation_fails() {
+fn join_and_leave_under_load_fail_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     // There is something to hand over.
@@ -61,15 +61,15 @@ fn write_and_read(client: usize, nodes: &[Node], is_over: &AtomicBool, done: &At
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_node_is_killed_amid_writes_and_mended_while_they_go_on() {
+fn killed_node_catches_up_under_load() {
     killed_amid(3_000);
 }
 
-/// The one that was killed misses more writes than the two others keep hints for: anti-entropy has to bring the rest.
-/// `KVSIM_WRITES` is another number of writes.
+/// The killed node misses more writes than the other two keep hints for, so anti-entropy has to copy the rest.
+/// `KVSIM_WRITES` sets the number of writes.
 #[test]
 #[ignore = "takes a minute and more"]
-fn a_node_is_killed_amid_a_hundred_thousand_writes() {
+fn killed_node_catches_up_after_hint_overflow() {
     let count = std::env::var("KVSIM_WRITES").map_or(100_000, |count| count.parse().unwrap());
     killed_amid(count);
 }

@@ -45,7 +45,7 @@ fn all_nodes_are_rebuilt_in_turn() {
 
 /// All nodes stop before the backup is put back, so the others know of the newer log only from their files.
 #[test]
-fn directory_from_a_backup_is_noticed() {
+fn restored_backup_is_detected_and_rebuilt() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     let (directory, backup) = (world.directory(nodes[2].port), world.directory(0));
@@ -95,7 +95,7 @@ fn node_and_store_directories_are_distinguished() {
 }
 
 #[test]
-fn paused_member_contradicts_recover_alone() {
+fn paused_member_blocks_recover_alone() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     stop(&mut world, nodes[0]);

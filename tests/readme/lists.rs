@@ -1,5 +1,5 @@
-//! The guide's lists, made of what the parsers read: the grammar of the prompt and the arguments of the program. They are
-//! lists and no tables, so that they can be read in a terminal too.
+//! Generates the guide's lists from the prompt grammar and the CLI arguments. They are lists rather than tables, so
+//! that they are readable in a terminal.
 
 use std::collections::BTreeMap;
 

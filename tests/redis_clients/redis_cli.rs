@@ -1,4 +1,4 @@
-//! redis-cli: one command, the prompt, mass insertion, and what it finds out about a server.
+//! Tests with redis-cli: single commands, interactive mode, mass insertion, and its scan and statistics modes.
 
 use std::process::Command as Process;
 
@@ -10,7 +10,7 @@ use super::server::{Kind, PATIENCE, Server, on_each};
 use super::{installed, outputs};
 
 #[test]
-fn one_command() {
+fn single_commands() {
     on_each_by_cli(|cli| {
         assert_eq!(cli.says(&["set", "fruit", "apple"]), "OK");
         assert_eq!(cli.says(&["get", "fruit"]), "apple");
@@ -29,7 +29,7 @@ fn one_command() {
 }
 
 #[test]
-fn errors() {
+fn error_replies() {
     on_each_by_cli(|cli| {
         cli.says(&["set", "fruit", "apple"]);
         for (command, expected) in [
@@ -65,7 +65,7 @@ fn commands_from_a_pipe() {
 }
 
 #[test]
-fn the_prompt() {
+fn interactive_mode() {
     on_each_by_cli(|cli| {
         for protocol in ["-2", "-3"] {
             let mut terminal = cli.prompt(protocol);
@@ -116,7 +116,7 @@ fn mass_insertion() {
 }
 
 #[test]
-fn surveys() {
+fn scan_bigkeys_latency_and_stat_modes() {
     on_each_by_cli(|cli| {
         for n in 0..25 {
             cli.says(&["set", &format!("user:{n:02}"), "x"]);
@@ -146,7 +146,7 @@ fn surveys() {
 }
 
 #[test]
-fn the_cluster_under_it() {
+fn kvsim_command_kills_and_restarts_node() {
     on_each_by_cli(|cli| {
         if cli.server.kind != Kind::Realtime {
             return;

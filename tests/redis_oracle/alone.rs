@@ -1,4 +1,4 @@
-//! What has no like in Redis, or would have none byte for byte.
+//! Tests behavior that Redis lacks, or that cannot be compared with Redis byte for byte.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn list(reply: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_scan_in_small_steps_finds_every_key_once() {
+fn scan_returns_every_key_once() {
     let server = Server::kvsim();
     let mut client = server.connect();
     let keys: BTreeSet<String> = (0..500).map(|number| format!("key{number}")).collect();
@@ -39,7 +39,7 @@ fn a_scan_in_small_steps_finds_every_key_once() {
 }
 
 #[test]
-fn a_transaction_may_look_at_all_keys_and_clear_them() {
+fn transaction_allows_keyspace_commands() {
     let server = Server::kvsim();
     let (mut client, mut other) = (server.connect(), server.connect());
     client.send(
@@ -58,7 +58,7 @@ fn a_transaction_may_look_at_all_keys_and_clear_them() {
 }
 
 #[test]
-fn clients_see_and_close_each_other() {
+fn client_list_and_kill_work() {
     let server = Server::kvsim();
     let (mut one, mut other) = (server.connect(), server.connect());
     assert_eq!(one.ask(&["CLIENT", "SETNAME", "ann"]), "+OK\r\n");
@@ -82,7 +82,7 @@ fn clients_see_and_close_each_other() {
 }
 
 #[test]
-fn a_server_tells_of_itself() {
+fn info_and_command_describe_server() {
     let server = Server::kvsim();
     let mut client = server.connect();
     assert_eq!(client.ask(&["MSET", "a", "1", "b", "2"]), "+OK\r\n");
@@ -133,7 +133,7 @@ fn a_server_tells_of_itself() {
 }
 
 #[test]
-fn a_transaction_answers_whole() {
+fn client_reply_off_keeps_exec_reply_whole() {
     let server = Server::kvsim();
     let mut client = server.connect();
     // Only what comes behind it is not answered.
@@ -146,7 +146,7 @@ fn a_transaction_answers_whole() {
 }
 
 #[test]
-fn limits_are_told_by_their_codes() {
+fn size_limit_errors_have_codes() {
     let server = Server::kvsim();
     let mut client = server.connect();
     let long = "k".repeat(1_025);

@@ -1,4 +1,4 @@
-//! What clients called and heard, and whether one order of the calls explains it.
+//! Histories of client calls, and their linearizability check.
 
 use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
 
@@ -59,7 +59,7 @@ fn observation(index: usize, call: &Call) -> Observation<usize> {
 const FIRST_REMOVAL: u64 = 1 << 32;
 
 #[test]
-fn a_value_that_comes_back_is_no_order_of_calls() {
+fn checker_rejects_lost_and_resurrected_values() {
     let calls = |whats: &[What]| -> Vec<Call> {
         let call = |(at, what): (u64, &What)| Call { key: 0, start: 2 * at + 1, finish: 2 * at + 2, what: *what };
         (0..).zip(whats).map(call).collect()

@@ -14,12 +14,12 @@ const KEYS: usize = 2;
 const COPIES: usize = 3;
 
 #[test]
-fn what_clients_see_is_linearizable() {
+fn concurrent_calls_are_linearizable() {
     play(1_000, clients);
 }
 
 #[test]
-fn a_schedule_plays_the_same_again() {
+fn schedules_are_deterministic() {
     play_twice(50, clients);
 }
 
@@ -31,7 +31,7 @@ fn clients() {
 }
 
 #[test]
-fn a_ring_change_is_not_seen() {
+fn linearizable_during_ring_change() {
     play(500, || {
         let run = Run::new(3);
         run.step();
@@ -44,9 +44,9 @@ fn a_ring_change_is_not_seen() {
     });
 }
 
-/// From one server to two and back: one copy, then two, and the node that all had asked goes.
+/// The ring grows from one server to two, and then the original server leaves.
 #[test]
-fn a_ring_that_grows_and_shrinks_is_not_seen() {
+fn linearizable_while_replacing_only_server() {
     play(500, || {
         let run = Run::new(1);
         run.step();
@@ -59,7 +59,7 @@ fn a_ring_that_grows_and_shrinks_is_not_seen() {
 }
 
 #[test]
-fn no_write_fails_while_all_data_is_cleared() {
+fn writes_succeed_during_clear() {
     play(500, || {
         let run = Run::new(2);
         let writers: Vec<_> = (0..2)
@@ -77,7 +77,7 @@ fn no_write_fails_while_all_data_is_cleared() {
 }
 
 #[test]
-fn of_many_removes_one_is_told_that_the_key_was_there() {
+fn exactly_one_concurrent_remove_returns_true() {
     play(500, || {
         let run = Run::new(3);
         run.store.set(name(0), "x").unwrap();
@@ -93,7 +93,7 @@ fn of_many_removes_one_is_told_that_the_key_was_there() {
 }
 
 #[test]
-fn two_ring_changes_wait_for_each_other() {
+fn concurrent_ring_changes_are_serialized() {
     play(200, || {
         let run = Run::new(2);
         run.store.set(name(0), "x").unwrap();
@@ -110,7 +110,7 @@ fn two_ring_changes_wait_for_each_other() {
 }
 
 #[test]
-fn the_last_server_is_removed_or_keeps_what_was_acknowledged() {
+fn last_server_removal_loses_no_write() {
     play(500, || {
         let run = Run::new(1);
         let writer = {

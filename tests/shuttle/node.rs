@@ -1,4 +1,4 @@
-//! Threads on one node (its log, its store, the replica in front of them), and on three with the driver.
+//! Concurrent access to one node's log, store and replica, and to three nodes through the driver.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -20,12 +20,12 @@ use shuttle::thread;
 use crate::play::play;
 
 #[test]
-fn what_a_log_acknowledged_survives_a_power_loss() {
+fn committed_records_survive_power_loss() {
     play(2_000, || log_keeps_what_it_acknowledged(SyncPolicy::Always, MemoryDisk::after_power_loss));
 }
 
 #[test]
-fn what_a_log_acknowledged_survives_the_process() {
+fn committed_records_survive_kill() {
     play(2_000, || log_keeps_what_it_acknowledged(SyncPolicy::Never, MemoryDisk::after_kill));
 }
 
@@ -64,7 +64,7 @@ fn log_keeps_what_it_acknowledged(policy: SyncPolicy, crashed: fn(&MemoryDisk) -
 }
 
 #[test]
-fn a_store_agrees_with_its_log_and_cache() {
+fn store_matches_log_and_cache() {
     play(2_000, || {
         let node = Arc::new(Node::new());
         let writer = |writer| {
@@ -85,10 +85,10 @@ fn a_store_agrees_with_its_log_and_cache() {
     });
 }
 
-/// From the moment that a node takes requests of a newer epoch, a power loss leaves that epoch; and none of an older one
-/// is taken once the node said so.
+/// Once a node acknowledges a request of a newer epoch, that epoch survives a power loss. After it confirms the fence,
+/// it accepts no request of an older epoch.
 #[test]
-fn an_acknowledgement_waits_for_its_epoch() {
+fn ack_waits_for_durable_epoch() {
     play(5_000, || {
         let disk = MemoryDisk::new();
         let (old, new) = (topology(1), topology(2));
@@ -132,9 +132,9 @@ fn an_acknowledgement_waits_for_its_epoch() {
     });
 }
 
-/// Through the driver, whose flights share commits, with another topology coming in between.
+/// The puts go through the driver and share commits, while a new topology arrives.
 #[test]
-fn an_acknowledged_put_is_on_the_disks_of_a_quorum() {
+fn acknowledged_put_is_durable_on_quorum() {
     play(1_000, || {
         let disk = MemoryDisk::new();
         let driver = Arc::new(InlineDriver::new(topology(1)));

@@ -1,4 +1,4 @@
-//! Playing a test in many schedules of its threads: the same ones each time, because their seed is fixed.
+//! Runs a test under many thread schedules. The seed is fixed, so every run uses the same schedules.
 //!
 //! Half of them choose by chance, at every point, which thread goes on. The others let one go on until it waits, but
 //! for a few points chosen by chance (PCT; Burckhardt and others, "A Randomized Scheduler with Probabilistic Guarantees

@@ -39,7 +39,7 @@ pub(super) fn run() {
     assert_eq!(code(KeyValueStore::builder().directory(&path).build()), "KV-E110", "no child has unlocked it");
     drop(store);
     assert_eq!(super::open(&path).len(), KEYS + 2);
-    a_child_outlives_its_parent(&path);
+    child_reopens_store_after_parent_exits(&path);
     forks_beside_threads();
 }
 
@@ -52,7 +52,7 @@ fn e111_child_opens_its_own_store(inherited: &KeyValueStore) {
 }
 
 /// As a program that goes into the background does.
-fn a_child_outlives_its_parent(path: &Path) {
+fn child_reopens_store_after_parent_exits(path: &Path) {
     let (mut reader, mut writer) = io::pipe().unwrap();
     if let Some(parent) = fork() {
         drop(writer);

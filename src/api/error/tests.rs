@@ -1,4 +1,4 @@
-//! Every text as users see it. Each is also reached by a real situation in the tests of cluster, store and prompt.
+//! Pins every error message. The tests of the cluster, the store and the prompt also trigger each one for real.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn label() -> String {
 }
 
 #[test]
-fn every_text_is_pinned() {
+fn messages_match_snapshot() {
     let missing = || vec![("node2".to_owned(), "down".into()), ("node3".to_owned(), "KV-E120 disk full".into())];
     let acks = || vec!["node1".to_owned()];
     let all = [

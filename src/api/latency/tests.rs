@@ -10,7 +10,7 @@ fn mean(latency: &Latency) -> f64 {
 }
 
 #[test]
-fn the_mean_is_the_least_and_the_tail_together() {
+fn tailed_mean_is_minimum_plus_tail() {
     for (latency, mean) in [(Latency::NETWORK, 500.0), (Latency::WRITE, 75.0), (Latency::SYNC, 1_000.0)] {
         let Latency::Tailed { least, tail_us } = latency else { panic!("{latency}") };
         let times = samples(&latency, 20_000);
@@ -23,7 +23,7 @@ fn the_mean_is_the_least_and_the_tail_together() {
 }
 
 #[test]
-fn descriptions_give_the_means_they_should() {
+fn parsed_distributions_have_expected_means() {
     let pareto = 0.235 * 10.0 / 9.0;
     let cases = [
         ("const:1", 1.0),
@@ -42,14 +42,14 @@ fn descriptions_give_the_means_they_should() {
 }
 
 #[test]
-fn no_time_is_zero_or_without_end() {
+fn samples_are_clamped() {
     assert_eq!(samples(&Latency::parse("const:0").unwrap(), 1), [1]);
     let heavy = samples(&Latency::parse("pareto:1,0.000001").unwrap(), 100);
     assert!(heavy.iter().all(|time| *time <= MAX_LATENCY.0) && heavy.contains(&MAX_LATENCY.0));
 }
 
 #[test]
-fn measured_times_are_drawn_as_they_are() {
+fn measured_latency_samples_file_values() {
     let latency = Latency::measured("times.txt", "# of a Tuesday\n1\n\n2.5 # a slow one\n").unwrap();
     let mut times = samples(&latency, 100);
     times.sort_unstable();
@@ -61,7 +61,7 @@ fn measured_times_are_drawn_as_they_are() {
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn parse_errors_report_position() {
     let cases = [
         ("", 1, "const:MS"),
         ("fast", 1, "const:MS"),

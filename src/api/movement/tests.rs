@@ -32,7 +32,7 @@ fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
 }
 
 #[test]
-fn a_joiner_gets_what_it_gains_and_nothing_else_has_a_reason() {
+fn join_flags_unneeded_transfers() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c", "d", "e"]));
     let keys = keys(500);
     let mut tracker = track(&old, &new, 3, &keys);
@@ -55,7 +55,7 @@ fn a_joiner_gets_what_it_gains_and_nothing_else_has_a_reason() {
 }
 
 #[test]
-fn heirs_get_what_the_leaver_had() {
+fn removal_flags_unneeded_transfers() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c"]));
     let keys = keys(500);
     let mut tracker = track(&old, &new, 2, &keys);
@@ -79,7 +79,7 @@ fn heirs_get_what_the_leaver_had() {
 }
 
 #[test]
-fn new_primaries_are_those_of_a_plain_count() {
+fn new_primaries_match_naive_count() {
     let five = ["a", "b", "c", "d", "e"];
     let keys = keys(5_000);
     for (old, new) in [(&five[..4], &five[..]), (&five[..], &five[1..]), (&five[..], &five[3..])] {
@@ -100,7 +100,7 @@ fn new_primaries_are_those_of_a_plain_count() {
 }
 
 #[test]
-fn primaries_are_not_compared_where_it_says_nothing() {
+fn primary_comparison_skips_trivial_cases() {
     let compared = |old: &[&str], new: &[&str], copies, count| {
         track(&members(old), &members(new), copies, &keys(count)).expected.new_primaries.is_some()
     };
@@ -112,7 +112,7 @@ fn primaries_are_not_compared_where_it_says_nothing() {
 }
 
 #[test]
-fn modulo_placement_takes_the_next_nodes_by_label() {
+fn modulo_placement_follows_label_order() {
     let modulo = MemberSet::new(&members(&["c", "a", "b"]), 2);
     for key in keys(20) {
         let first = (key.token().0 % 3) as usize;

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_that_is_not_of_these_members_is_found_out() {
+    fn detects_ring_with_wrong_members() {
         let (right, wrong) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "x", "d"]));
         let ring = Ring::new(&right, 2);
         let (naive, other) = (NaiveRing::new(&right, 2), NaiveRing::new(&wrong, 2));

@@ -1,4 +1,4 @@
-//! Each check with a fault planted that it must find: one that cannot fail checks nothing.
+//! Each test plants a fault that a check must find.
 
 use std::fs;
 use std::path::Path;
@@ -82,7 +82,7 @@ fn found(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
-fn a_copy_where_it_does_not_belong() {
+fn detects_misplaced_copy() {
     let mut cluster = cluster();
     let (at, entry) = (stranger(&cluster), entry(&cluster, "value"));
     cluster.checkers.acks.on_write(&key(), &entry);
@@ -91,7 +91,7 @@ fn a_copy_where_it_does_not_belong() {
 }
 
 #[test]
-fn a_copy_that_is_missing_and_a_key_that_is() {
+fn detects_missing_copy_and_lost_key() {
     let mut cluster = cluster();
     let owners = owners(&cluster);
     forget(&cluster, owners[0]);
@@ -108,7 +108,7 @@ fn a_copy_that_is_missing_and_a_key_that_is() {
 }
 
 #[test]
-fn a_value_that_nobody_wrote() {
+fn detects_unwritten_value() {
     let mut cluster = cluster();
     let (at, entry) = (owners(&cluster)[0], entry(&cluster, "forged"));
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
@@ -116,7 +116,7 @@ fn a_value_that_nobody_wrote() {
 }
 
 #[test]
-fn a_value_of_another_version() {
+fn detects_value_with_wrong_version() {
     let mut cluster = cluster();
     let (at, entry) = (owners(&cluster)[0], entry(&cluster, "value"));
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
@@ -124,7 +124,7 @@ fn a_value_of_another_version() {
 }
 
 #[test]
-fn a_deleted_key_that_is_back() {
+fn detects_resurrected_key() {
     let mut cluster = cluster();
     cluster.delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() }).unwrap();
     let old = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
@@ -140,7 +140,7 @@ fn a_deleted_key_that_is_back() {
 }
 
 #[test]
-fn a_node_of_another_epoch() {
+fn detects_epoch_mismatch() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
@@ -151,7 +151,7 @@ fn a_node_of_another_epoch() {
 }
 
 #[test]
-fn a_node_with_another_ring() {
+fn detects_ring_mismatch() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
@@ -161,7 +161,7 @@ fn a_node_with_another_ring() {
 }
 
 #[test]
-fn accounts_that_do_not_add_up() {
+fn detects_inconsistent_counters() {
     let mut cluster = cluster();
     cluster.simulation.network.send(NodeId(1), NodeId(2), Traffic::Data);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that is nowhere");
@@ -177,7 +177,7 @@ fn accounts_that_do_not_add_up() {
 }
 
 #[test]
-fn a_log_that_cannot_be_read_again() {
+fn detects_unreadable_log() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let mut cluster = cluster_on(Backing::Disk(Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>));
     disk.fail_reads(ReadFault::Error);
@@ -191,9 +191,10 @@ type Damage = fn(&Path);
 
 const SEGMENT: &str = "b/00000000000000000001.wal";
 
-/// Files that the next start would refuse are found while they are open. Each with the words the violation has.
+/// Damage that the next start would reject is found while the files are open. Each case lists the words that its
+/// violation must contain.
 #[test]
-fn files_that_changed_behind_its_back() {
+fn detects_externally_modified_files() {
     let cases: [(&str, &[&str], Damage); 12] = [
         ("a segment removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| fs::remove_file(at.join(SEGMENT)).unwrap()),
         ("a segment renamed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
@@ -235,9 +236,9 @@ fn files_that_changed_behind_its_back() {
     }
 }
 
-/// What waits for its commit is in no file yet, and that is as it should be.
+/// A staged write is in no file until its commit.
 #[test]
-fn what_is_staged_is_not_missing() {
+fn staged_writes_are_not_reported_missing() {
     let root = tempfile::tempdir().unwrap();
     let mut cluster = on_files(root.path(), 1);
     let options = RequestOptions::default();
@@ -264,7 +265,7 @@ fn replace(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
-fn a_promise_that_the_machine_has_forgotten() {
+fn detects_forgotten_hard_state() {
     let mut cluster = cluster();
     let ballot = HardState { term: 99, ..HardState::default() };
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
@@ -289,7 +290,7 @@ fn a_promise_that_the_machine_has_forgotten() {
 }
 
 #[test]
-fn a_node_that_is_up_and_taken_for_dead() {
+fn detects_live_node_marked_dead() {
     let mut cluster = cluster();
     let process = cluster.simulation.nodes.get_mut(&NodeId(3)).unwrap().process.take();
     cluster.advance(Time(60_000_000));
@@ -298,14 +299,14 @@ fn a_node_that_is_up_and_taken_for_dead() {
 }
 
 #[test]
-fn damaged_gossip_that_was_not_dropped() {
+fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
     assert_eq!(found(&mut cluster), ["MEM-5"]);
 }
 
 #[test]
-fn a_ring_that_came_without_stages() {
+fn detects_ring_change_without_stages() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
@@ -338,7 +339,7 @@ fn forget_key(cluster: &Cluster, node: NodeId, key: &Key) {
 }
 
 #[test]
-fn a_write_that_only_the_old_ring_confirmed() {
+fn detects_write_confirmed_only_by_old_ring() {
     let (mut cluster, key, old, _) = joining(Stage::Fencing);
     let entry = entry(&cluster, "value");
     let old: NodeList = old.into_iter().collect();
@@ -356,14 +357,14 @@ fn a_write_that_only_the_old_ring_confirmed() {
 }
 
 #[test]
-fn new_owners_that_lack_what_is_asked_of_them() {
+fn detects_missing_copy_on_new_owner() {
     let (mut cluster, key, _, joiner) = joining(Stage::ReadBoth);
     forget_key(&cluster, joiner, &key);
     assert_eq!(found(&mut cluster), ["MOVE-2"]);
 }
 
 #[test]
-fn old_owners_that_dropped_too_early() {
+fn detects_early_drop_by_old_owner() {
     let (mut cluster, key, old, _) = joining(Stage::Copying);
     forget_key(&cluster, old[0], &key);
     assert_eq!(found(&mut cluster), ["MOVE-3"]);
@@ -378,7 +379,7 @@ fn write_behind(cluster: &mut Cluster, value: &str) -> Entry {
 }
 
 #[test]
-fn replicas_that_differ_after_a_repair() {
+fn detects_divergence_after_repair() {
     let mut cluster = cluster();
     write_behind(&mut cluster, "first");
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "there was no repair yet");
@@ -392,7 +393,7 @@ fn replicas_that_differ_after_a_repair() {
 }
 
 #[test]
-fn a_version_whose_put_has_failed() {
+fn detects_stored_version_of_failed_put() {
     let mut cluster = cluster();
     let entry = write_behind(&mut cluster, "failed");
     cluster.checkers.values.on_failed(NodeId(1), entry.version, &[]);
@@ -400,7 +401,7 @@ fn a_version_whose_put_has_failed() {
 }
 
 #[test]
-fn a_write_below_an_older_one_though_no_clock_was_wrong() {
+fn detects_skew_loss_without_skew() {
     let mut cluster = cluster();
     cluster.skew("a", 400_000).unwrap();
     let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
@@ -417,7 +418,7 @@ fn a_write_below_an_older_one_though_no_clock_was_wrong() {
 }
 
 #[test]
-fn a_hint_for_a_stranger_and_one_that_is_not_accounted_for() {
+fn detects_misdirected_and_miscounted_hints() {
     let mut cluster = cluster();
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
@@ -428,9 +429,9 @@ fn a_hint_for_a_stranger_and_one_that_is_not_accounted_for() {
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);
 }
 
-/// Node2 has not written its first incarnation, and votes for nobody before it has.
+/// node2 is still writing its first incarnation, and cannot vote until that write ends.
 #[test]
-fn what_a_slow_disk_began_is_waited_for_after_it_is_healed() {
+fn check_waits_for_slow_write_after_heal() {
     let config = ClusterConfig { nodes: 3, vnodes: 8, seed: 251, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.slow("node2", 10_000.0).unwrap();

@@ -1,4 +1,4 @@
-//! What FORMAT says of nodes, whatever happens to the files.
+//! FORMAT records whether the cluster has nodes, even after crashes and file loss.
 
 use super::*;
 use crate::storage::disk::{CrashEffect, FaultyDisk};
@@ -33,7 +33,7 @@ fn live(disk: Arc<dyn Disk>, look: &dyn Fn(&mut Cluster, &str)) -> Result<(), Er
 }
 
 #[test]
-fn a_cluster_whose_logs_are_all_gone_is_not_taken_for_an_empty_one() {
+fn open_fails_if_all_logs_are_missing() {
     let disk = MemoryDisk::new();
     let founded = ClusterConfig { nodes: 3, ..config() };
     drop(Cluster::open(founded, Backing::Disk(Arc::new(disk.clone()))).unwrap());
@@ -53,16 +53,16 @@ fn a_cluster_whose_logs_are_all_gone_is_not_taken_for_an_empty_one() {
 }
 
 #[test]
-fn an_empty_cluster_opens() {
+fn empty_cluster_opens() {
     let disk = MemoryDisk::new();
     assert_noted(&mut open(Arc::new(disk.clone())).unwrap(), "new");
     assert_noted(&mut open(Arc::new(disk)).unwrap(), "opened again");
 }
 
-/// Nodes come and go with a crash at every step of the disk, and at every step of the start that follows.
+/// Adds and removes nodes with a crash at every disk step, and again at every step of the next start.
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn every_crash_between_format_and_logs_opens() {
+fn format_matches_logs_after_any_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     live(Arc::clone(&whole) as Arc<dyn Disk>, &assert_noted).unwrap();
     for step in 0..whole.steps() {

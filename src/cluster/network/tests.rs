@@ -26,7 +26,7 @@ fn every_message_is_accounted_for() {
 }
 
 #[test]
-fn a_cut_has_a_direction() {
+fn cuts_are_directional() {
     let mut network = network();
     network.cuts = [(A, B)].into();
     assert_eq!(network.send(A, B, Traffic::Data), MessageFate::Cut);
@@ -37,7 +37,7 @@ fn a_cut_has_a_direction() {
 }
 
 #[test]
-fn as_many_are_lost_and_repeated_as_asked_for_and_all_are_accounted_for() {
+fn drop_and_duplicate_rates_match_settings() {
     let mut network = network();
     network.drop.probability = 0.2;
     network.duplicate.probability = 0.1;
@@ -52,7 +52,7 @@ fn as_many_are_lost_and_repeated_as_asked_for_and_all_are_accounted_for() {
 }
 
 #[test]
-fn a_fault_that_was_on_leaves_the_times_that_follow_as_they_are() {
+fn faults_do_not_perturb_delays() {
     let delays =
         |network: &mut Network| -> Vec<Time> { (0..50).map(|_| delay(network.send(A, B, Traffic::Data))).collect() };
     let plain = delays(&mut network());
@@ -68,7 +68,7 @@ fn a_fault_that_was_on_leaves_the_times_that_follow_as_they_are() {
 }
 
 #[test]
-fn a_slow_node_is_slow_both_ways_and_the_latency_comes_back() {
+fn slow_factor_applies_both_ways() {
     let mut network = network();
     network.set_latency(Some(Latency::Constant { ms: 2.0 }));
     assert_eq!(delay(network.send(A, B, Traffic::Data)), Time(2_000));

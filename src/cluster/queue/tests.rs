@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn events_come_by_time_and_then_by_arrival() {
+fn events_pop_by_time_then_insertion() {
     let mut queue = EventQueue::new();
     queue.schedule(Time(5), "late");
     queue.schedule(Time(1), "first");
@@ -13,7 +13,7 @@ fn events_come_by_time_and_then_by_arrival() {
 }
 
 #[test]
-fn what_was_called_off_never_happens() {
+fn cancelled_event_never_fires() {
     let mut queue = EventQueue::new();
     let id = queue.schedule(Time(1), "timer");
     queue.schedule(Time(2), "message");
@@ -26,7 +26,7 @@ fn what_was_called_off_never_happens() {
 }
 
 #[test]
-fn an_alarm_is_moved_and_never_rings_at_the_end_of_time() {
+fn reset_moves_or_cancels_timer() {
     let mut queue = EventQueue::new();
     let mut timer = None;
     queue.reset(&mut timer, Time(5), "alarm");
@@ -66,7 +66,7 @@ fn act() -> impl Strategy<Value = Act> {
 
 proptest! {
     #[test]
-    fn whatever_is_called_off_the_rest_comes_in_order(acts in prop::collection::vec(act(), 1..600)) {
+    fn queue_matches_sorted_list(acts in prop::collection::vec(act(), 1..600)) {
         let (mut queue, mut list, mut ids) = (EventQueue::new(), List::default(), Vec::new());
         for act in acts {
             match act {

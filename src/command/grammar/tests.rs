@@ -5,14 +5,15 @@ use crate::command::split::statements;
 use crate::command::{help, parse};
 
 #[test]
-fn names_are_unique_and_in_lower_case() {
+fn names_are_unique_and_lowercase() {
     let names: Vec<&str> = SPECS.iter().flat_map(Spec::names).collect();
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
     assert!(names.iter().all(|name| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'?')));
 }
 
+/// Optional arguments come last. A command that repeats a group of arguments has no optional ones.
 #[test]
-fn optional_arguments_come_last_and_repeat_only_alone() {
+fn optional_and_repeated_arguments_are_unambiguous() {
     for spec in SPECS {
         let optional: Vec<bool> = spec.arguments.iter().map(|argument| argument.optional).collect();
         assert!(optional.is_sorted(), "{}", spec.name);
@@ -20,9 +21,10 @@ fn optional_arguments_come_last_and_repeat_only_alone() {
     }
 }
 
-/// Runs every `build` with everything its specification allows, so that none asks for what it does not have.
+/// Runs every `build` function with all arguments and flags of its spec. This catches one that reads an undeclared
+/// argument.
 #[test]
-fn every_command_can_be_typed_in_full() {
+fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
         ArgKind::Node | ArgKind::NewNode => "node1",
         ArgKind::Duration | ArgKind::Lifetime => "5s",
@@ -63,7 +65,7 @@ fn every_command_can_be_typed_in_full() {
 }
 
 #[test]
-fn every_example_parses_and_ends_with_its_command() {
+fn every_example_ends_with_its_command() {
     for spec in SPECS {
         let last = statements(spec.example.as_bytes()).unwrap().last().unwrap().unwrap();
         assert_eq!(parse(last).unwrap().spec.name, spec.name);
@@ -83,7 +85,7 @@ fn help_fits_a_small_terminal() {
 }
 
 #[test]
-fn commands_are_found_in_any_case() {
+fn command_lookup_ignores_case() {
     assert_eq!(find("SET").unwrap().name, "put");
     assert_eq!(find("Quit").unwrap().name, "exit");
     assert!(find("").is_none());
@@ -105,7 +107,7 @@ fn only_the_last_arguments_repeat() {
 }
 
 #[test]
-fn several_nodes_are_removed_by_force_only() {
+fn removing_several_nodes_requires_force() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let several = parsed("removenode a --force b").unwrap().command;
     assert!(matches!(several, Command::RemoveNode { ids, force: true } if ids == ["a", "b"]));
@@ -114,7 +116,7 @@ fn several_nodes_are_removed_by_force_only() {
 }
 
 #[test]
-fn events_names_every_kind_there_is() {
+fn events_help_lists_every_kind() {
     let flag = find("events").and_then(|spec| spec.flag("--kind")).unwrap();
     let (_, named) = flag.summary.split_once(": ").unwrap();
     let mut named: Vec<&str> = named.split([',', ';']).map(str::trim).collect();

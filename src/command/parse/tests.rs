@@ -16,7 +16,7 @@ fn shown(line: &str) -> String {
 }
 
 #[test]
-fn flags_stand_anywhere_before_two_dashes() {
+fn flags_parse_in_any_position() {
     let plain = shown("put a 1 --ttl 5s --consistency one");
     for line in [
         "put --ttl 5s a --consistency one 1",
@@ -29,7 +29,7 @@ fn flags_stand_anywhere_before_two_dashes() {
 }
 
 #[test]
-fn what_looks_like_a_flag_can_be_a_value() {
+fn flag_like_words_can_be_values() {
     for line in ["put a -- --ttl", "put a '--ttl'", "put a \"--ttl\""] {
         assert!(matches!(parsed(line), Ok(Command::Put { value, .. }) if value == b"--ttl"), "{line}");
     }
@@ -41,13 +41,13 @@ fn what_looks_like_a_flag_can_be_a_value() {
 }
 
 #[test]
-fn ids_and_keys_stay_as_typed() {
+fn ids_and_keys_are_kept_verbatim() {
     assert!(matches!(parsed("AddNode NodeX"), Ok(Command::AddNode { id, .. }) if id == "NodeX"));
     assert!(matches!(parsed(r#"get "\xff\x00""#), Ok(Command::Get { key, .. }) if key == b"\xff\x00"));
 }
 
 #[test]
-fn lists_repeat() {
+fn mput_and_mget_take_lists() {
     assert!(matches!(parsed("mput a 1 b 2"), Ok(Command::PutMany { pairs, .. }) if pairs.len() == 2));
     assert!(matches!(parsed("mget a b c"), Ok(Command::GetMany { keys, .. }) if keys.len() == 3));
 }
@@ -67,7 +67,7 @@ fn optional_arguments() {
 }
 
 #[test]
-fn absurd_numbers_are_refused() {
+fn invalid_numbers_are_rejected() {
     let long = "9".repeat(1_000_000);
     for line in [
         "events 1000000000000000000000000000000",
@@ -93,7 +93,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_parse_or_are_refused(line in proptest::collection::vec(any::<u8>(), 0..120)) {
+    fn arbitrary_bytes_parse_or_give_usage_error(line in proptest::collection::vec(any::<u8>(), 0..120)) {
         for statement in statements(&line).into_iter().flatten().flatten() {
             if let Err(error) = parse(statement) {
                 prop_assert!(error.to_string().starts_with("KV-E401 "));
@@ -102,7 +102,7 @@ proptest! {
     }
 
     #[test]
-    fn any_words_after_any_command_parse_or_are_refused(
+    fn arbitrary_arguments_parse_or_give_usage_error(
         spec in 0..grammar::SPECS.len(),
         words in proptest::collection::vec("(--)?[a-z0-9.=-]{0,8}|--(ttl|via|consistency|weight|data|yes|force|node|kind)(=?[0-9a-z]{0,3})?|\\PC{0,6}", 0..6),
     ) {

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_script_says_its_clusters_shape() {
+fn header_sets_cluster_options() {
     let folder = tempfile::tempdir().unwrap();
     let shape = |text: &str| {
         let path = folder.path().join("script");

@@ -14,7 +14,7 @@ fn cut(line: &str) -> String {
 }
 
 #[test]
-fn words_and_statements() {
+fn splits_words_and_statements() {
     assert_eq!(cut(""), "");
     assert_eq!(cut("  put\ta  1 "), "[put][a][1]");
     assert_eq!(cut("put a 1;get a"), "[put][a][1] ; [get][a]");
@@ -23,7 +23,7 @@ fn words_and_statements() {
 }
 
 #[test]
-fn comments_begin_at_the_start_of_a_word() {
+fn comments_begin_at_word_start() {
     assert_eq!(cut("# put a 1"), "");
     assert_eq!(cut("put a 1 # ; get a"), "[put][a][1]");
     assert_eq!(cut("put key#1 #2"), "[put][key#1]");
@@ -51,7 +51,7 @@ fn unknown_escapes_are_errors() {
 }
 
 #[test]
-fn pasted_prompts_and_no_break_spaces_are_skipped() {
+fn pasted_prompts_and_nbsp_are_skipped() {
     assert_eq!(cut("> put\u{a0}a 1\nkvsim> get a\u{a0}"), "[put][a][1] ; [get][a]");
     assert_eq!(cut("put > 'a\u{a0}à'\u{a0}; >"), "[put][>][a\u{a0}à]");
 }
@@ -70,7 +70,7 @@ fn newlines_separate_statements_outside_quotes() {
 }
 
 #[test]
-fn a_line_with_bad_quotes_runs_nothing() {
+fn bad_quotes_reject_whole_line() {
     assert!(cut("put a 1; put b \"2").starts_with("KV-E401 a double quote (\") is not closed"));
     assert!(cut("put a 'x").starts_with("KV-E401 a single quote (') is not closed"));
     assert!(cut(r#"put a "x\"#).contains("is not closed"));
@@ -82,7 +82,7 @@ fn a_line_with_bad_quotes_runs_nothing() {
 }
 
 #[test]
-fn absurd_sizes_are_refused() {
+fn oversized_lines_are_rejected() {
     let many = "a ".repeat(MAX_WORDS + 1);
     assert!(matches!(statements(many.as_bytes()), Err(UsageError::TooManyWords)));
     let fits = "a ".repeat(MAX_WORDS);
@@ -96,7 +96,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_are_cut_or_refused(line in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_yield_no_empty_statement(line in proptest::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(all) = statements(&line) {
             for statement in all {
                 prop_assert!(!statement.unwrap().words.is_empty());
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn quotes_and_separators_anywhere(line in "[a\"'\\\\;# \nx0]{0,40}") {
+    fn accepted_line_has_no_open_quote(line in "[a\"'\\\\;# \nx0]{0,40}") {
         let open = is_open(line.as_bytes());
         if let Ok(all) = statements(line.as_bytes()) {
             prop_assert!(!open);
@@ -113,9 +113,9 @@ proptest! {
         }
     }
 
-    /// What the escaper writes, the splitter reads back.
+    /// The splitter decodes the output of `escape::word` to the original bytes.
     #[test]
-    fn an_escaped_word_is_read_back(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
+    fn escaped_word_round_trips(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
         let line = format!("put {} v", crate::command::escape::word(&bytes));
         let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
         prop_assert_eq!(&statement.words[1].bytes, &bytes);

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn near_words_are_found() {
+fn typos_get_suggestions() {
     let words = ["put", "get", "del", "addnode", "removenode", "nodes"];
     let nearest = |typed| nearest(typed, words);
     assert_eq!(nearest("pt"), Some("put"));
@@ -14,6 +14,6 @@ fn near_words_are_found() {
 }
 
 #[test]
-fn the_nearest_wins_then_the_first() {
+fn first_closest_match_wins() {
     assert_eq!(nearest("abcdex", ["abcdyy", "abcdey", "abcdez"]), Some("abcdey"));
 }

@@ -7,7 +7,7 @@ use crate::command::split::statements;
 use crate::command::{execute, parse};
 
 #[test]
-fn each_is_short_and_found_by_all_its_names() {
+fn topics_are_short_and_found_by_name() {
     let names: Vec<&str> = TOPICS.iter().flat_map(|topic| &topic.names).copied().collect();
     assert_eq!(TOPICS.len(), guide::page("glossary").unwrap().matches("\n## ").count());
     assert!(TOPICS.iter().all(|topic| guide::page(topic.page).is_some()));
@@ -20,9 +20,9 @@ fn each_is_short_and_found_by_all_its_names() {
     }
 }
 
-/// A name that a command has too is that command's, and its help has the topic in it.
+/// If a command and a topic share a name, `help` shows the command and includes the topic.
 #[test]
-fn a_command_shows_the_topic_of_its_name() {
+fn command_help_includes_matching_topic() {
     let both: Vec<&str> = SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
     assert_eq!(both, ["repair", "leader", "partition", "durability"]);
     for name in both {
@@ -32,7 +32,7 @@ fn a_command_shows_the_topic_of_its_name() {
 }
 
 #[test]
-fn each_example_works_on_a_new_cluster() {
+fn examples_run_on_new_cluster() {
     use crate::cluster::{Backing, Cluster, ClusterConfig};
     for topic in TOPICS.iter() {
         let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn durations() {
+fn parses_durations() {
     let read = [
         ("10ms", 10_000),
         ("5s", 5_000_000),
@@ -21,7 +21,7 @@ fn durations() {
 }
 
 #[test]
-fn what_is_no_duration() {
+fn invalid_durations_are_rejected() {
     let long = "1".repeat(1_000_000) + "s";
     let refused = [
         "",
@@ -52,7 +52,7 @@ fn what_is_no_duration() {
 }
 
 #[test]
-fn sizes() {
+fn parses_sizes() {
     let read = [
         ("100", Some(100)),
         ("64KiB", Some(65_536)),
@@ -82,7 +82,7 @@ fn sizes() {
 }
 
 #[test]
-fn mixes() {
+fn parses_read_write_mixes() {
     let part = |text: &str| mix(text).map(|part| (part * 1_000.0).round());
     assert_eq!([part("90/10"), part("1/3"), part("0/5"), part("7/0")], [900.0, 250.0, 0.0, 1_000.0].map(Some));
     for no_mix in ["", "90", "90/", "/10", "0/0", "9.5/1", "-1/2", "1/2/3", "99999999999/1", "a/b"] {
@@ -91,7 +91,7 @@ fn mixes() {
 }
 
 #[test]
-fn percentages_and_factors_have_their_sign_and_their_limits() {
+fn percentages_and_factors_need_suffix_and_range() {
     let percents = ["0%", "5%", "0.1%", "100%", "100.1%", "5", "%", "-1%", "NaN%", "1e1%", ".%"].map(percent);
     assert_eq!(percents[..4], [Some(0.0), Some(5.0), Some(0.1), Some(100.0)]);
     assert!(percents[4..].iter().all(Option::is_none), "{percents:?}");
@@ -101,7 +101,7 @@ fn percentages_and_factors_have_their_sign_and_their_limits() {
 }
 
 #[test]
-fn offsets_are_ahead_or_behind() {
+fn parses_signed_offsets() {
     let offsets = ["+400ms", "400ms", "-2s", "0s", "1000d", "1001d", "+-1s", "-", "5", ""].map(offset);
     assert_eq!(offsets[..4], [Some(400_000), Some(400_000), Some(-2_000_000), Some(0)]);
     assert_eq!(offsets[4], Some(86_400_000_000_000));
@@ -109,7 +109,7 @@ fn offsets_are_ahead_or_behind() {
 }
 
 #[test]
-fn sides_are_read_with_and_without_spaces() {
+fn parses_partition_sides() {
     let shown = |text: &str| {
         sides(text).map(|(sides, one_way)| (sides.iter().map(|side| side.join(" ")).collect::<Vec<_>>(), one_way))
     };

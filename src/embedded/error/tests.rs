@@ -1,5 +1,5 @@
-//! Every error that a caller of the library can meet: in a real situation, or as it would come where only a newer version or
-//! another system would make one.
+//! Every error that the library can return. Most come from real situations. Those that need a newer version or another
+//! system are built directly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,7 +16,7 @@ use crate::types::Level;
 use crate::types::sync::Arc;
 
 #[test]
-fn no_text_names_a_command_or_a_flag() {
+fn messages_avoid_cli_terms() {
     // The program has nodes, the library servers; so this also finds `addnode`.
     let foreign = ["--", "prompt", "node", "restart", "kill", "heal", "resume", "advance"];
     let mut kinds = BTreeMap::<String, BTreeSet<&str>>::new();

@@ -90,7 +90,7 @@ fn key(name: &str) -> Key {
 }
 
 #[test]
-fn a_batch_commits_each_log_once() {
+fn batch_commits_each_log_once() {
     let cluster = Cluster::of(3);
     let before = cluster.steps();
     let puts = (0..100).map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum));
@@ -105,7 +105,7 @@ fn a_batch_commits_each_log_once() {
 }
 
 #[test]
-fn an_acknowledgement_waits_for_its_commit() {
+fn ack_waits_for_commit() {
     let cluster = Cluster::of(3);
     for disk in &cluster.disks {
         disk.set_room(Some(0));
@@ -118,7 +118,7 @@ fn an_acknowledgement_waits_for_its_commit() {
 }
 
 #[test]
-fn one_failed_log_is_one_vote_less() {
+fn failed_log_costs_one_ack() {
     let cluster = Cluster::of(3);
     cluster.disks[1].set_room(Some(0));
     assert!(matches!(cluster.put("key", Level::Quorum), Ok(Outcome::Stored { .. })));
@@ -131,7 +131,7 @@ fn one_failed_log_is_one_vote_less() {
 }
 
 #[test]
-fn garbage_of_equal_owners_goes_without_a_comparison() {
+fn gc_of_equal_replicas_skips_comparison() {
     let cluster = Cluster::of(5);
     let tombstone = Entry { value: None, ..cluster.entry() };
     assert!(matches!(cluster.run_put(key("key"), tombstone, Level::All), Ok(Outcome::Stored { .. })));
@@ -154,7 +154,7 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
 }
 
 #[test]
-fn an_operation_with_an_old_plan_lands_on_the_new_owners() {
+fn stale_plan_retries_on_new_owners() {
     let mut cluster = Cluster::of(1);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All).unwrap();
     let mut get = cluster.driver.start_get(key("other"), Level::All).unwrap();
@@ -173,8 +173,10 @@ fn an_operation_with_an_old_plan_lands_on_the_new_owners() {
     assert!(matches!(get.take_outcome(), Ok(Outcome::Found { entry: Some(_), .. })));
 }
 
+/// A running operation whose consistency level exceeds the new ring needs all remaining replicas. A new operation is
+/// refused.
 #[test]
-fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
+fn shrunken_ring_caps_running_operations() {
     let cluster = Cluster::of(3);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three).unwrap();
     let mut get = cluster.driver.start_get(key("key"), Level::Three).unwrap();
@@ -191,10 +193,10 @@ fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
     );
 }
 
-/// A get has no time of its own: however new the version is that some replica lacks, it is not taken for one of the
-/// future when it is written back.
+/// A get has no timestamp of its own. Read repair must not be rejected as a write from the future, however new the
+/// version is.
 #[test]
-fn a_get_writes_the_newest_version_back() {
+fn get_writes_back_newest_version() {
     let cluster = Cluster::of(3);
     let epoch = cluster.driver.topology().epoch();
     let entry = cluster.entry();
@@ -209,7 +211,7 @@ fn a_get_writes_the_newest_version_back() {
 }
 
 #[test]
-fn a_joiner_without_a_disk_aborts_the_change() {
+fn sync_failure_aborts_join() {
     let mut cluster = Cluster::of(2);
     assert!(matches!(cluster.put("key", Level::All), Ok(Outcome::Stored { .. })));
     cluster.disks[0].fail_syncs(crate::storage::disk::SyncFault::Always);
@@ -220,7 +222,7 @@ fn a_joiner_without_a_disk_aborts_the_change() {
 }
 
 #[test]
-fn a_change_that_can_neither_end_nor_be_undone_says_who_holds_it_up() {
+fn blocked_change_names_blocking_node() {
     let mut cluster = Cluster::of(1);
     let change = Change::Add(cluster.open());
     let topology = cluster.driver.topology().clone();
@@ -239,7 +241,7 @@ fn a_change_that_can_neither_end_nor_be_undone_says_who_holds_it_up() {
 }
 
 #[test]
-fn a_fence_shuts_out_older_plans() {
+fn fence_rejects_older_plans() {
     let cluster = Cluster::of(2);
     let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::One).unwrap();
     let mut record = cluster.driver.topology().record().clone();
@@ -265,7 +267,7 @@ fn clear_elsewhere(cluster: &Cluster) {
 }
 
 #[test]
-fn a_put_that_a_clearing_overtook_begins_again() {
+fn put_overtaken_by_clear_retries() {
     let cluster = Cluster::of(3);
     let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum).unwrap()];
     // The first node still takes it, the others have cleared it.
@@ -276,8 +278,9 @@ fn a_put_that_a_clearing_overtook_begins_again() {
     assert!(cluster.reads("key", Level::All));
 }
 
+/// A clear overtakes a put that is two seconds old. Replicas must check the retry against the time of its new version.
 #[test]
-fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_version() {
+fn delayed_put_retries_with_fresh_timestamp() {
     let cluster = Cluster::of(3);
     let old = cluster.driver.clock().now().since(Time(2_000_000));
     let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };

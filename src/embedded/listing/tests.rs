@@ -1,4 +1,4 @@
-//! The count of all keys against a plain set, while keys and servers come and go.
+//! Checks the key count against a plain set while keys and servers are added and removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,7 +33,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_key_is_counted_once(steps in prop::collection::vec(step(), 0..60)) {
+    fn len_matches_model(steps in prop::collection::vec(step(), 0..60)) {
         let store = KeyValueStore::builder().tokens(4).build().unwrap();
         store.add_server("server0").unwrap();
         let mut keys = BTreeSet::new();
@@ -68,8 +68,9 @@ proptest! {
     }
 }
 
+/// After the first count in an epoch, `len` adds up counters and scans no keys.
 #[test]
-fn the_second_count_looks_at_no_key() {
+fn len_caches_completeness_per_epoch() {
     let store = KeyValueStore::new();
     for server in ["a", "b", "c", "d"] {
         store.add_server(server).unwrap();

@@ -1,5 +1,5 @@
-//! Crashes at every step of writes and ring changes: what was acknowledged is there when the store is opened again,
-//! on the old ring or on the new one.
+//! Crashes at every step of writes and ring changes. The reopened store has every acknowledged write, on the old ring
+//! or the new one.
 
 use std::collections::BTreeMap;
 
@@ -131,27 +131,27 @@ fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image:
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_kill_at_any_step_leaves_what_was_acknowledged() {
+fn acked_writes_survive_kill() {
     crash_everywhere(SyncPolicy::Never, 1, MemoryDisk::after_kill);
     crash_everywhere(SyncPolicy::Interval, 3, MemoryDisk::after_kill);
 }
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_power_loss_at_any_step_leaves_what_was_acknowledged_if_every_write_is_synced() {
+fn synced_writes_survive_power_loss() {
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss);
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss_keeping_names);
 }
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_machine_that_goes_down_at_any_step_leaves_what_was_acknowledged_and_written() {
+fn written_data_survives_reboot() {
     crash_everywhere_and_boot(SyncPolicy::Never, 3, 2, MemoryDisk::after_kill);
     crash_everywhere_and_boot(SyncPolicy::Interval, 5, 2, MemoryDisk::after_kill);
 }
 
 #[test]
-fn a_crash_while_servers_are_removed_leaves_all_or_nothing() {
+fn server_removal_is_crash_atomic() {
     let small = |sync| StoreSettings { segment_bytes: 400, ..options(sync) };
     let set_up = |disk: Arc<dyn Disk>, servers: &[&str]| {
         let store = store_with(disk, small(SyncPolicy::Always));
@@ -204,7 +204,7 @@ fn a_crash_while_servers_are_removed_leaves_all_or_nothing() {
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_join_that_no_log_could_abort_is_sorted_out_by_the_next_opening() {
+fn reopen_resolves_join_stuck_on_full_disk() {
     let (mut kept, mut joined) = (0, false);
     for room in (0..).step_by(25) {
         let memory = MemoryDisk::new();
@@ -241,7 +241,7 @@ fn a_join_that_no_log_could_abort_is_sorted_out_by_the_next_opening() {
 }
 
 #[test]
-fn a_node_with_keys_that_are_no_longer_its_own_hands_them_over() {
+fn reopen_hands_off_foreign_keys() {
     let memory = MemoryDisk::new();
     let two_copies = || StoreSettings { copies: 2, ..options(SyncPolicy::Never) };
     let store = store_with(Arc::new(memory.clone()), two_copies());
@@ -298,7 +298,7 @@ fn holders(store: &KeyValueStore, key: &str) -> Vec<String> {
 }
 
 #[test]
-fn after_a_power_loss_all_copies_are_merged_and_the_possible_loss_is_told() {
+fn power_loss_triggers_merge_and_warning() {
     let image = half_lost();
     let store = reopen_with(Arc::new(image.clone()), in_boot(2)).unwrap();
     assert_eq!(holders(&store, "late"), ["a", "b", "c"]);
@@ -312,7 +312,7 @@ fn after_a_power_loss_all_copies_are_merged_and_the_possible_loss_is_told() {
 }
 
 #[test]
-fn a_full_disk_hides_no_power_loss() {
+fn full_disk_does_not_hide_power_loss() {
     let disk = FaultyDisk::new(Arc::new(half_lost()));
     disk.set_room(Some(0));
     let store = reopen_with(Arc::new(disk), in_boot(2)).unwrap();
@@ -321,7 +321,7 @@ fn a_full_disk_hides_no_power_loss() {
 }
 
 #[test]
-fn a_crash_while_copies_are_merged_is_made_up_for() {
+fn interrupted_merge_is_repeated() {
     for step in 0.. {
         let memory = half_lost();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
@@ -335,8 +335,9 @@ fn a_crash_while_copies_are_merged_is_made_up_for() {
     }
 }
 
+/// A killed process, synced writes and a clean shutdown need no merge.
 #[test]
-fn a_killed_process_a_synced_write_and_a_clean_end_need_no_merge() {
+fn merge_only_after_possible_data_loss() {
     for (sync, boot, is_clean, is_merged) in [
         (SyncPolicy::Never, 1, false, false),
         (SyncPolicy::Interval, 1, false, false),
@@ -361,7 +362,7 @@ fn a_killed_process_a_synced_write_and_a_clean_end_need_no_merge() {
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn a_crash_while_a_crash_is_recovered_from_changes_nothing() {
+fn recovery_survives_second_crash() {
     // The join of `c` is cut off half-way; then so is its recovery, at every step.
     let scene = |crash: u64| {
         let memory = MemoryDisk::new();
@@ -389,9 +390,9 @@ fn a_crash_while_a_crash_is_recovered_from_changes_nothing() {
     }
 }
 
-/// Whatever a server's log has room for: the first notes of a start, a part of them, nothing.
+/// The disk has room for all, some or none of the records that a start writes.
 #[test]
-fn a_store_on_a_full_disk_can_be_read() {
+fn store_on_full_disk_is_readable() {
     let filled = MemoryDisk::new();
     let store = store_on(Arc::new(filled.clone()), SyncPolicy::Interval);
     for label in ["a", "b", "c"] {
@@ -415,7 +416,7 @@ fn a_store_on_a_full_disk_can_be_read() {
 }
 
 #[test]
-fn the_clock_starts_above_every_version_found() {
+fn clock_starts_above_stored_versions() {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
     store.add_server("a").unwrap();
@@ -430,7 +431,7 @@ fn the_clock_starts_above_every_version_found() {
 }
 
 #[test]
-fn what_is_written_is_synced_before_long_though_nobody_calls() {
+fn idle_store_syncs_in_background() {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Interval);
     store.add_server("a").unwrap();
@@ -443,7 +444,7 @@ fn what_is_written_is_synced_before_long_though_nobody_calls() {
 }
 
 #[test]
-fn a_node_that_is_missing_or_damaged_is_refused_and_nothing_is_removed() {
+fn open_rejects_missing_or_damaged_log() {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Always);
     live(&store);
@@ -496,7 +497,7 @@ fn come_and_go(disk: Arc<dyn Disk>) -> Result<(), Error> {
 
 #[test]
 #[ignore = "long: .ci/run has it"]
-fn format_says_whether_there_are_servers_after_every_crash() {
+fn format_matches_servers_after_any_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     come_and_go(Arc::clone(&whole) as Arc<dyn Disk>).unwrap();
     for step in 0..whole.steps() {
@@ -516,7 +517,7 @@ fn format_says_whether_there_are_servers_after_every_crash() {
 }
 
 #[test]
-fn a_store_whose_logs_are_all_gone_is_refused() {
+fn open_fails_if_all_logs_are_missing() {
     let disk = MemoryDisk::new();
     come_and_go(Arc::new(disk.clone())).unwrap();
     disk.remove_dir_all("c").unwrap();

@@ -15,7 +15,7 @@ fn held(store: &KeyValueStore) -> Vec<u64> {
 }
 
 #[test]
-fn a_write_that_missed_a_server_is_brought_there_before_garbage_goes() {
+fn gc_repairs_missed_write_first() {
     let store = store();
     let inner = store.inner();
     let equal = inner.collect_garbage(&inner.ring_lock.wait(), None).unwrap();

@@ -40,7 +40,7 @@ fn keyed_entry(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
 }
 
 #[test]
-fn a_sync_vouches_only_for_a_raise_that_was_staged_before_it() {
+fn sync_covers_only_staged_raise() {
     let replica = replica();
     // As while `adopt` is between its two stores: what the raise will stage is not in the log yet.
     replica.unsynced_raise.store(2 * 7, Ordering::Release);
@@ -52,7 +52,7 @@ fn a_sync_vouches_only_for_a_raise_that_was_staged_before_it() {
 }
 
 #[test]
-fn sync_raises_the_floors_of_a_copy() {
+fn sync_request_raises_floors() {
     let (replica, floor) = (replica(), version_at(5));
     let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
     replica.stage(Time(1), &Request::Sync { epoch: Epoch(0), floors: floors.to_vec() }).unwrap();
@@ -60,7 +60,7 @@ fn sync_raises_the_floors_of_a_copy() {
 }
 
 #[test]
-fn a_drop_takes_and_counts_only_values_up_to_the_floor() {
+fn drop_removes_only_values_up_to_floor() {
     let (replica, page) = (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
     replica.absorb(Epoch(1), &[], &page).unwrap();
     let deleted = page.iter().map(|(key, _)| (key.clone(), version_at(5))).collect();
@@ -70,7 +70,7 @@ fn a_drop_takes_and_counts_only_values_up_to_the_floor() {
 }
 
 #[test]
-fn a_new_epoch_needs_one_sync() {
+fn new_epoch_needs_one_sync() {
     let replica = owner();
     assert!(!replica.has_synced_epoch());
     replica.commit(Durability::Synced).unwrap();
@@ -78,7 +78,7 @@ fn a_new_epoch_needs_one_sync() {
 }
 
 #[test]
-fn every_request_of_an_older_epoch_is_refused() {
+fn stale_epoch_requests_are_refused() {
     let (replica, epoch, (key, entry)) = (owner(), Epoch(0), keyed_entry("apple", None, 1));
     let (ranges, version) = (|| Arc::from([TokenRange::ALL]), entry.version);
     for request in [
@@ -102,7 +102,7 @@ fn every_request_of_an_older_epoch_is_refused() {
 }
 
 #[test]
-fn a_read_of_a_foreign_key_is_refused() {
+fn foreign_key_read_is_refused() {
     let (replica, key) = (replica(), Key::new("apple").unwrap());
     replica.adopt(&topology(1, 2, None)).unwrap();
     for request in [Request::Get { epoch: Epoch(1), key: key.clone() }, Request::Version { epoch: Epoch(1), key }] {
@@ -111,7 +111,7 @@ fn a_read_of_a_foreign_key_is_refused() {
 }
 
 #[test]
-fn a_page_counts_its_values_and_the_new_ones() {
+fn absorb_counts_arrived_and_fresh_values() {
     let replica = owner();
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     let page =
@@ -124,7 +124,7 @@ fn a_page_counts_its_values_and_the_new_ones() {
 }
 
 #[test]
-fn a_new_owner_keeps_the_promise_of_its_donor() {
+fn new_owner_inherits_donor_promise() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 4));
     replica
         .absorb(Epoch(1), &[RangeFloor { range: TokenRange::ALL, floor: version_at(2), promised: version_at(5) }], &[])
@@ -133,7 +133,7 @@ fn a_new_owner_keeps_the_promise_of_its_donor() {
 }
 
 #[test]
-fn a_replica_that_lost_data_calls_no_missing_key_deleted() {
+fn recovering_replica_does_not_infer_deletes() {
     let (replica, key) = (owner(), Key::new("apple").unwrap());
     let raise = Request::RaiseFloor { epoch: Epoch(1), ranges: [TokenRange::ALL].into(), version: version_at(5) };
     replica.stage(Time(1), &raise).unwrap();
@@ -143,7 +143,7 @@ fn a_replica_that_lost_data_calls_no_missing_key_deleted() {
 }
 
 #[test]
-fn foreign_data_is_kept_and_reported_until_it_is_discarded() {
+fn foreign_data_is_reported_until_discarded() {
     let replica = owner();
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     for (epoch, stage) in [(2, None), (3, Some(Stage::Fencing)), (4, None)] {
@@ -155,7 +155,7 @@ fn foreign_data_is_kept_and_reported_until_it_is_discarded() {
 }
 
 #[test]
-fn only_a_lost_vote_is_replaced() {
+fn only_lost_vote_is_replaced() {
     let ballot = |term, vote| HardState { term, vote: Some(NodeId(vote)), accepted: None }.encode();
     for (before, after) in [(ballot(3, 2), ballot(3, 2)), (LOST_VOTE.to_vec(), ballot(7, 1))] {
         let disk = MemoryDisk::new();

@@ -49,7 +49,7 @@ fn small_step_hides_no_write() {
 
 /// The first request after the step comes before any timer, and its node has seen no version from the future.
 #[test]
-fn step_is_noticed_by_the_first_request() {
+fn first_request_detects_clock_step() {
     let mut net = Net::of(1, 1);
     let before = net.now().wall;
     net.set_clock_back();
@@ -58,7 +58,7 @@ fn step_is_noticed_by_the_first_request() {
 }
 
 #[test]
-fn ttl_is_counted_by_the_monotonic_clock() {
+fn ttl_uses_monotonic_clock() {
     let mut net = Net::of(1, 1);
     net.node(1).share_clock();
     net.put_for("over", MOMENT);
@@ -96,7 +96,7 @@ fn ttl_starts_over_after_restart() {
 }
 
 #[test]
-fn overshooting_correction_ends_no_ttl_early() {
+fn clock_overshoot_does_not_shorten_ttl() {
     let mut net = Net::of(1, 1);
     net.node(1).share_clock();
     net.put_for("apple", Time(60_000_000));

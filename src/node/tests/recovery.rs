@@ -76,7 +76,7 @@ fn is_sync(request: &Request) -> bool {
 
 /// The new run gets a duplicate of the fence, and then the end of a restore whose pages it has lost.
 #[test]
-fn restore_survives_a_second_power_loss() {
+fn restore_survives_second_power_loss() {
     let mut net = Net::of(3, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.lose_power(2);
@@ -90,7 +90,7 @@ fn restore_survives_a_second_power_loss() {
 }
 
 #[test]
-fn join_copies_again_after_a_power_loss() {
+fn join_recopies_after_power_loss() {
     let mut net = Net::of(1, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.start(2, Arc::new(Topology::empty(3, 16)), Some(1));
@@ -106,7 +106,7 @@ fn join_copies_again_after_a_power_loss() {
 
 /// A repair brings node 2 a tombstone, and its power loss takes it. The others must not purge theirs.
 #[test]
-fn repair_trusts_no_lost_tombstone() {
+fn repair_does_not_trust_lost_tombstone() {
     let mut net = Net::of(3, 8);
     assert!(net.put(1, "apple", "1", Level::All));
     net.advance(Time::SECOND);
@@ -178,7 +178,7 @@ fn lost_acknowledgement_does_not_count_after_restore() {
 
 /// The first node's log ends where it was still alone, and says that it has lost the rest.
 #[test]
-fn rolled_back_founder_waits_for_the_others() {
+fn rolled_back_founder_waits_for_peers() {
     let mut net = Net::of(1, 8);
     assert!(net.put(1, "apple", "old", Level::Quorum));
     let early = net.disks[&NodeId(1)].after_kill();
@@ -213,7 +213,7 @@ fn rolled_back_founder_waits_for_the_others() {
 
 /// Node 2 is the only live replica that has acknowledged the new value, and goes back to before it.
 #[test]
-fn node_from_a_backup_is_not_believed() {
+fn rollback_to_backup_is_detected() {
     let mut net = Net::of(3, 8);
     assert!(net.put(1, "apple", "old", Level::All));
     let backup = net.back_up(2);
@@ -237,8 +237,9 @@ fn node_from_a_backup_is_not_believed() {
     assert_eq!(net.node(2).replica().condition(), Default::default());
 }
 
+/// The same holds for a power loss.
 #[test]
-fn restarts_and_power_losses_are_no_rollback() {
+fn restart_is_not_mistaken_for_rollback() {
     let mut net = Net::of(3, 8);
     for round in 0..6 {
         assert!(net.put(1, "apple", "1", Level::Quorum));
@@ -255,7 +256,7 @@ fn restarts_and_power_losses_are_no_rollback() {
 }
 
 #[test]
-fn node_without_its_vote_is_not_appointed() {
+fn node_with_lost_vote_is_not_appointed() {
     let topology = Net::of(3, 1).node(1).replica().topology();
     let health = |node| MemberHealth { is_up: node != NodeId(3), is_suspect: false, has_lost_vote: node == NodeId(1) };
     assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap().voters, [NodeId(2)]);

@@ -1,5 +1,4 @@
-//! Agents among each other, with replicas that hold nothing and disks that sync at once: who carries a change out, and
-//! who goes on with it.
+//! Tests how agents run and resume ring changes. Their replicas are empty and their disks sync at once.
 
 mod leader_tasks;
 
@@ -184,7 +183,7 @@ fn after(request: &Request) -> Option<DataHealth> {
 }
 
 #[test]
-fn a_leader_carries_a_change_out_stage_by_stage_as_it_is_agreed_on() {
+fn leader_commits_stages_in_order() {
     let mut world = World::new(4);
     let leader = world.leader();
     let leaver = (1..=4).map(NodeId).find(|node| *node != leader).unwrap();
@@ -210,7 +209,7 @@ fn a_leader_carries_a_change_out_stage_by_stage_as_it_is_agreed_on() {
 }
 
 #[test]
-fn the_next_leader_goes_on_with_what_a_majority_has_agreed_on() {
+fn new_leader_resumes_committed_change() {
     for stage in [Stage::Fencing, Stage::Copying, Stage::ReadBoth, Stage::Retiring] {
         let mut world = World::new(5);
         let old = world.leader();
@@ -242,7 +241,7 @@ fn the_next_leader_goes_on_with_what_a_majority_has_agreed_on() {
 }
 
 #[test]
-fn a_leader_that_votes_itself_out_still_tells_it() {
+fn self_removing_leader_announces_result() {
     let mut world = World::new(4);
     let leader = world.leader();
     let change = world.remove(leader, leader);
@@ -254,7 +253,7 @@ fn a_leader_that_votes_itself_out_still_tells_it() {
 }
 
 #[test]
-fn answers_to_another_change_mean_nothing() {
+fn replies_to_other_changes_are_ignored() {
     let mut world = World::new(3);
     let leader = world.leader();
     let change = world.remove(leader, NodeId(3));
@@ -275,8 +274,9 @@ fn answers_to_another_change_mean_nothing() {
     assert!(world.events.len() > before);
 }
 
+/// A repair commits no stage, so the next leader does not know about it.
 #[test]
-fn what_names_no_stage_is_left_with_its_leader() {
+fn new_leader_does_not_resume_repair() {
     let mut world = World::new(3);
     let old = world.leader();
     let topology = Arc::clone(world.agents[&old].election().committed());
@@ -299,9 +299,9 @@ fn what_names_no_stage_is_left_with_its_leader() {
     assert_eq!(resumed, Some(None));
 }
 
-/// MEM-4: what it says on its way out reaches a node that has started since, and knows nothing of it.
+/// MEM-4: the removed node's last gossip reaches a node that has restarted since and does not know it.
 #[test]
-fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
+fn removed_node_leave_gossip_is_ignored() {
     let mut record = founded(3).record().clone();
     record.epoch = Epoch(9);
     record.members.pop();
@@ -325,7 +325,7 @@ fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
 }
 
 #[test]
-fn every_node_learns_the_leader_even_without_a_vote() {
+fn non_voter_learns_leader() {
     let mut world = World::new(3);
     let mut record = founded(4).record().clone();
     record.voters.pop();
@@ -338,7 +338,7 @@ fn every_node_learns_the_leader_even_without_a_vote() {
 }
 
 #[test]
-fn other_election_timeouts_are_not_the_usual_options() {
+fn custom_election_timeout_is_not_default() {
     let mut options = AgentOptions::default();
     assert!(options.is_default());
     options.election.longest_timeout.0 *= 2;
@@ -346,7 +346,7 @@ fn other_election_timeouts_are_not_the_usual_options() {
 }
 
 #[test]
-fn a_node_without_a_vote_fetches_the_topology_that_it_missed() {
+fn non_voter_fetches_missed_topology() {
     let mut world = World::new(4);
     let mut record = founded(4).next_record();
     record.voters.pop();
@@ -359,7 +359,7 @@ fn a_node_without_a_vote_fetches_the_topology_that_it_missed() {
 }
 
 #[test]
-fn a_node_that_campaigns_soon_leads_before_any_timeout() {
+fn campaign_soon_wins_before_timeout() {
     let mut world = World::new(3);
     world.with(NodeId(2), |agent, now, _, _| agent.campaign_soon(now));
     assert_eq!(world.leader(), NodeId(2));
@@ -367,7 +367,7 @@ fn a_node_that_campaigns_soon_leads_before_any_timeout() {
 }
 
 #[test]
-fn a_node_without_a_vote_does_not_call_a_half_done_change_complete() {
+fn non_voter_abandons_unfinished_change() {
     let mut world = World::new(4);
     let mut record = founded(4).record().clone();
     record.voters.pop();
@@ -380,7 +380,7 @@ fn a_node_without_a_vote_does_not_call_a_half_done_change_complete() {
 }
 
 #[test]
-fn a_deposed_leader_does_not_spread_a_topology_that_nobody_agreed_on() {
+fn deposed_leader_withholds_uncommitted_topology() {
     let mut world = World::new(4);
     let old = world.leader();
     let other = (1..=4).map(NodeId).find(|node| *node != old).unwrap();

@@ -31,7 +31,7 @@ fn regular(interval: u64, beats: u64) -> (ArrivalWindow, Time) {
 }
 
 #[test]
-fn conviction_comes_18_42_mean_intervals_after_the_last_heartbeat() {
+fn convicts_after_18_42_mean_intervals() {
     for interval in [1_000, 37_000, 100_000, 900_000] {
         let (arrivals, last) = regular(interval, 200);
         let means = conviction(&arrivals, last, &OPTIONS).0 as f64 / interval as f64;
@@ -40,7 +40,7 @@ fn conviction_comes_18_42_mean_intervals_after_the_last_heartbeat() {
 }
 
 #[test]
-fn the_formula_is_the_conviction() {
+fn conviction_formula_matches_phi() {
     let (arrivals, last) = regular(50_000, 100);
     let measured = conviction(&arrivals, last, &OPTIONS);
     assert!(measured.0.abs_diff(OPTIONS.conviction_after(Time(50_000)).0) <= 1);
@@ -48,7 +48,7 @@ fn the_formula_is_the_conviction() {
 }
 
 #[test]
-fn irregular_heartbeats_are_judged_by_their_mean() {
+fn irregular_heartbeats_use_mean_interval() {
     let mut arrivals = ArrivalWindow::new(Time(0));
     let mut now = Time(0);
     for beat in 0..128 {
@@ -60,14 +60,14 @@ fn irregular_heartbeats_are_judged_by_their_mean() {
 }
 
 #[test]
-fn a_peer_heard_once_is_judged_by_the_first_interval() {
+fn new_peer_uses_first_interval() {
     let arrivals = ArrivalWindow::new(Time(5));
     let silence = conviction(&arrivals, Time(5), &OPTIONS);
     assert!(silence.0.abs_diff(1_842_068) <= 1, "{silence:?}");
 }
 
 #[test]
-fn a_burst_does_not_make_it_hysterical() {
+fn burst_does_not_cause_early_conviction() {
     let mut arrivals = ArrivalWindow::new(Time(0));
     for _ in 0..1_000 {
         arrivals.record(Time(7), &OPTIONS);
@@ -76,7 +76,7 @@ fn a_burst_does_not_make_it_hysterical() {
 }
 
 #[test]
-fn the_silence_of_a_partition_is_no_rhythm() {
+fn old_partition_does_not_delay_detection() {
     let (mut arrivals, last) = regular(100_000, 64);
     let healed = last.plus(Time(3_600_000_000));
     arrivals.record(healed, &OPTIONS);
@@ -85,7 +85,7 @@ fn the_silence_of_a_partition_is_no_rhythm() {
 }
 
 #[test]
-fn what_the_observer_slept_through_is_not_held_against_the_peer() {
+fn observer_pause_does_not_raise_phi() {
     let (mut arrivals, last) = regular(100_000, 64);
     let now = last.plus(Time(10_050_000));
     arrivals.forgive(Time(10_000_000), now);
@@ -99,7 +99,7 @@ proptest! {
 
     /// The running sum is that of a window kept as a list.
     #[test]
-    fn the_window_is_the_naive_one(
+    fn window_matches_naive_model(
         intervals in prop::collection::vec(prop_oneof![0..300_000u64, 0..5_000_000u64], 0..300),
         silence in 0..20_000_000u64,
     ) {

@@ -34,7 +34,7 @@ fn others(world: &World, leader: NodeId) -> Vec<NodeId> {
 }
 
 #[test]
-fn all_agree_on_one_leader_and_it_stays() {
+fn elects_one_stable_leader() {
     for nodes in [1, 3, 5] {
         let (mut world, leader) = settled(7, nodes);
         let term = world.election(leader.0).term();
@@ -47,7 +47,7 @@ fn all_agree_on_one_leader_and_it_stays() {
 }
 
 #[test]
-fn a_minority_elects_nobody_and_its_terms_stay() {
+fn minority_cannot_elect_or_raise_term() {
     for seed in 0..50 {
         let (mut world, leader) = settled(seed, 5);
         let mut minority = others(&world, leader);
@@ -73,9 +73,10 @@ fn a_minority_elects_nobody_and_its_terms_stay() {
     }
 }
 
-/// ELECT-3: who only hears, only speaks, or is cut off from the leader alone, changes nothing for the others.
+/// ELECT-3: a follower that can only send, can only receive, or is cut off from the leader alone does not disrupt the
+/// others.
 #[test]
-fn a_one_way_partition_leaves_the_term_alone() {
+fn one_way_partition_keeps_term() {
     for seed in 0..50 {
         for way in 0..3 {
             let (mut world, leader) = settled(seed, 5);
@@ -99,9 +100,10 @@ fn a_one_way_partition_leaves_the_term_alone() {
     }
 }
 
-/// A leader that only speaks holds the others up until it notices; one that only hears is told.
+/// A leader that can only send blocks the others until it steps down. A leader that can only receive learns of the new
+/// term.
 #[test]
-fn a_leader_cut_off_one_way_is_replaced() {
+fn one_way_isolated_leader_is_replaced() {
     for seed in 0..50 {
         for speaks in [true, false] {
             let (mut world, leader) = settled(seed, 3);
@@ -115,9 +117,9 @@ fn a_leader_cut_off_one_way_is_replaced() {
     }
 }
 
-/// Whatever the leader's last deed in a proposal was: the proposal is committed or vanishes, for all alike.
+/// The leader crashes at each step of a proposal. The proposal is committed on all nodes or on none.
 #[test]
-fn a_leader_that_dies_anywhere_in_a_proposal_leaves_it_whole() {
+fn proposal_is_atomic_across_leader_crash() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..10 {
         for steps in 0..25 {
@@ -153,9 +155,9 @@ fn a_leader_that_dies_anywhere_in_a_proposal_leaves_it_whole() {
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
 }
 
-/// A hard state in its log would give it its vote back at the next start.
+/// The node still learns the leader. A hard state in its log would restore its vote at the next start.
 #[test]
-fn a_node_that_has_lost_its_vote_learns_the_leader_and_persists_nothing() {
+fn node_with_lost_vote_persists_nothing() {
     let (topology, mut out) = (Arc::new(Topology::empty(3, 1)), ElectionOutbox::default());
     let mut election = Election::new(NodeId(2), None, topology, ElectionOptions::default(), Time(0), &mut || 0);
     election.learn_leader(5, NodeId(1), &mut out);

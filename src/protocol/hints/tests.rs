@@ -37,9 +37,10 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 proptest! {
-    /// HINT-1, and what is kept is the newest version of each key for each replica, within the limits.
+    /// HINT-1: every hint is pending or has exactly one outcome. Within the limits, the newest version of each key is
+    /// kept for each replica.
     #[test]
-    fn every_hint_comes_to_one_end(actions in prop::collection::vec(action(), 0..80)) {
+    fn hints_match_model(actions in prop::collection::vec(action(), 0..80)) {
         let (mut hints, mut now) = (hints(6), Time(0));
         let mut newest: BTreeMap<(u32, u8), u64> = BTreeMap::new();
         for action in actions {
@@ -85,7 +86,7 @@ proptest! {
 }
 
 #[test]
-fn nothing_is_kept_for_a_replica_after_its_last_hint() {
+fn empty_queue_is_removed() {
     let mut hints = hints(6);
     hints.keep(NodeId(1), key(0), entry(1), Time(0));
     hints.end(1, HintOutcome::Delivered).unwrap();
@@ -93,7 +94,7 @@ fn nothing_is_kept_for_a_replica_after_its_last_hint() {
 }
 
 #[test]
-fn a_ring_without_members_redirects_no_hint() {
+fn empty_ring_redirects_no_hints() {
     let mut hints = hints(6);
     hints.keep(NodeId(1), key(0), entry(1), Time(0));
     hints.redirect(&Topology::empty(3, 8));

@@ -7,14 +7,14 @@ fn version(time: u64, coordinator: u32, counter: u32) -> Version {
 }
 
 #[test]
-fn follows_physical_time_while_that_leads() {
+fn follows_advancing_physical_time() {
     let mut clock = HybridClock::new(NodeId(4));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
     assert_eq!(clock.next(Time(12)), version(12, 4, 0));
 }
 
 #[test]
-fn counts_within_one_microsecond_and_while_physical_time_lags() {
+fn counter_increments_while_time_stalls() {
     let mut clock = HybridClock::new(NodeId(4));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
     assert_eq!(clock.next(Time(10)), version(10, 4, 1));
@@ -22,14 +22,14 @@ fn counts_within_one_microsecond_and_while_physical_time_lags() {
 }
 
 #[test]
-fn needs_no_later_time_above_a_lower_coordinator() {
+fn lower_coordinator_needs_no_time_bump() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe(Time(0), version(10, 3, 9));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
 }
 
 #[test]
-fn follows_no_version_from_the_future() {
+fn ignores_versions_beyond_max_ahead() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe(Time(10), version(11 + MAX_AHEAD.0, 3, 0));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
@@ -38,26 +38,26 @@ fn follows_no_version_from_the_future() {
 }
 
 #[test]
-fn steps_to_the_next_microsecond_above_a_higher_coordinator() {
+fn higher_coordinator_bumps_time() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe(Time(0), version(10, 5, 9));
     assert_eq!(clock.next(Time(10)), version(11, 4, 0));
 }
 
 #[test]
-fn steps_to_the_next_microsecond_when_the_counter_is_used_up() {
+fn counter_overflow_bumps_time() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe(Time(0), version(10, 4, u32::MAX));
     assert_eq!(clock.next(Time(10)), version(11, 4, 0));
 }
 
 #[test]
-fn the_first_version_is_above_zero_even_for_node_zero_at_time_zero() {
+fn first_version_is_above_zero() {
     assert!(HybridClock::new(NodeId(0)).next(Time(0)) > Version::ZERO);
 }
 
 #[test]
-fn an_older_version_seen_changes_nothing() {
+fn older_version_is_ignored() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.next(Time(10));
     clock.observe(Time(0), version(9, 9, 9));
@@ -74,7 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn rises_strictly_above_everything_given_or_seen(
+    fn versions_increase_strictly(
         me in 0..4u32,
         events in prop::collection::vec((prop::option::of(any_version()), 0..6u64), 1..60),
     ) {
@@ -97,7 +97,7 @@ proptest! {
 }
 
 #[test]
-fn a_coordinator_that_starts_again_gives_no_version_twice() {
+fn restart_never_reuses_version() {
     let mut clock = HybridClock::new(NodeId(4));
     let known = clock.next(Time(9));
     let mut lost = vec![clock.next(Time(9)), clock.next(Time(10))];

@@ -17,7 +17,7 @@ fn nodes(range: std::ops::RangeInclusive<u32>) -> Vec<u32> {
 }
 
 #[test]
-fn a_node_that_knows_one_member_learns_the_rest() {
+fn joiner_discovers_all_members() {
     let mut world = World::settled(1, 6);
     world.start(7, &[4]);
     let took = world.run_until(SECOND, World::all_agree).expect("the seventh is not known to all");
@@ -31,7 +31,7 @@ fn a_node_that_knows_one_member_learns_the_rest() {
 }
 
 /// MEM-1 and MEM-2 over many seeds of small clusters: the dead are seen by all within the bound, the others by nobody.
-fn a_crash_is_seen_within_the_bound(seeds: std::ops::Range<u64>) {
+fn assert_crash_is_detected(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         let mut rng = Rng::from_seed(seed);
         let count = 2 + rng.below(6) as u32;
@@ -56,19 +56,19 @@ fn a_crash_is_seen_within_the_bound(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn a_crash_is_seen_by_all_within_the_bound() {
-    a_crash_is_seen_within_the_bound(0..1_000);
+fn crash_is_detected_within_bound() {
+    assert_crash_is_detected(0..1_000);
 }
 
 #[test]
 #[ignore = "20,000 seeds: a minute"]
-fn a_crash_is_seen_by_all_within_the_bound_over_many_seeds() {
-    a_crash_is_seen_within_the_bound(1_000..21_000);
+fn crash_is_detected_within_bound_many_seeds() {
+    assert_crash_is_detected(1_000..21_000);
 }
 
-/// MEM-2: without faults, and with the loss that the bounds allow, nobody is even suspected.
+/// MEM-2: no node is suspected while message loss stays within what the bounds allow.
 #[test]
-fn without_a_fault_nobody_is_accused() {
+fn healthy_nodes_are_never_suspected() {
     for seed in 0..20 {
         let mut world = World::settled(seed, 2 + seed as u32 % 9);
         world.loss_percent = seed % 11;
@@ -77,10 +77,10 @@ fn without_a_fault_nobody_is_accused() {
     }
 }
 
-/// MEM-2: a node that sleeps for longer than any conviction takes accuses nobody when it wakes; the others, who may,
-/// take it back.
+/// MEM-2: a node pauses for longer than a conviction takes, and suspects no peer when it resumes. Peers may suspect it,
+/// but accept it again.
 #[test]
-fn a_slow_observer_accuses_nobody() {
+fn paused_observer_does_not_suspect_peers() {
     for seed in 0..100 {
         let mut world = World::settled(seed, 5);
         for nap in 1..=4 {
@@ -99,9 +99,9 @@ fn a_slow_observer_accuses_nobody() {
     }
 }
 
-/// MEM-2: a node that hears nobody concludes what it likes for itself and tells nobody.
+/// MEM-2: a node that receives no messages marks its peers down, but does not gossip that.
 #[test]
-fn a_deaf_observer_keeps_its_verdicts_to_itself() {
+fn isolated_observer_does_not_spread_suspicion() {
     let mut world = World::settled(3, 5);
     world.cut.extend([1, 3, 4, 5].map(|other| (other, 2)));
     world.run(8 * SECOND);
@@ -120,7 +120,7 @@ fn a_deaf_observer_keeps_its_verdicts_to_itself() {
 }
 
 #[test]
-fn a_mute_node_dies_and_raises_its_incarnation_once() {
+fn mute_node_is_declared_dead_and_refutes_once() {
     let mut world = World::settled(4, 4);
     world.cut.extend([1, 3, 4].map(|other| (2, other)));
     world.run(10 * SECOND);
@@ -131,7 +131,7 @@ fn a_mute_node_dies_and_raises_its_incarnation_once() {
 }
 
 #[test]
-fn a_suspect_refutes() {
+fn suspect_refutes_suspicion() {
     let mut world = World::settled(5, 4);
     let until = world.now + 2_200 * MS;
     world.pause(3, until);
@@ -146,16 +146,16 @@ fn a_suspect_refutes() {
 
 /// A link that is cut one way only: the heartbeats come over the others.
 #[test]
-fn a_one_way_cut_between_two_harms_nobody() {
+fn one_way_cut_causes_no_suspicion() {
     let mut world = World::settled(6, 4);
     world.cut.insert((1, 2));
     world.run(10 * SECOND);
     assert_eq!(accusations(&world), []);
 }
 
-/// MEM-4, the half that takes time.
+/// MEM-4: the liveness part.
 #[test]
-fn views_agree_after_healing_within_the_bound() {
+fn views_converge_after_heal_within_bound() {
     for seed in 0..1_000 {
         let mut rng = Rng::from_seed(seed);
         let count = 2 + rng.below(7) as u32;
@@ -176,7 +176,7 @@ fn views_agree_after_healing_within_the_bound() {
 }
 
 #[test]
-fn two_sides_see_each_other_dead() {
+fn partition_sides_mark_each_other_dead() {
     let mut world = World::settled(7, 5);
     world.partition(&[1, 2], &[3, 4, 5]);
     world.run(world.options.detection_bound(5).0);
@@ -186,9 +186,9 @@ fn two_sides_see_each_other_dead() {
     assert_eq!(world.state(4, 5), Some(MemberState::Up));
 }
 
-/// MEM-3 (B36): whatever its disk says, a node that returns rises above what is said of it.
+/// MEM-3 (B36): a node restarts from an old or empty disk. It must exceed every incarnation that its peers know.
 #[test]
-fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
+fn stale_disk_node_raises_incarnation() {
     for restored in [0, 1, 5] {
         let mut world = World::settled(8, 4);
         for _ in 0..4 {
@@ -210,7 +210,7 @@ fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
 }
 
 #[test]
-fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
+fn departed_node_is_marked_left_then_forgotten() {
     let mut world = World::settled(9, 5);
     world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next_u64(), out));
     world.run(world.options.dissemination(5).0);
@@ -228,9 +228,9 @@ fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
 }
 
-/// MEM-4: not by its own word, not by that of one who did not hear of the removal.
+/// MEM-4: neither its own gossip nor that of a node that missed the removal brings it back.
 #[test]
-fn a_removed_node_does_not_return() {
+fn removed_node_cannot_rejoin() {
     let mut world = World::settled(10, 5);
     world.partition(&[4], &[1, 2, 3, 5]);
     world.kill(5);
@@ -268,7 +268,7 @@ fn damaged_gossip_is_dropped() {
 }
 
 #[test]
-fn each_learns_the_epochs_of_the_others() {
+fn gossip_spreads_epochs() {
     let mut world = World::settled(11, 4);
     world.call(2, |membership, _, _, _| membership.set_epoch(Epoch(7)));
     world.run(world.options.dissemination(4).0);
@@ -277,9 +277,9 @@ fn each_learns_the_epochs_of_the_others() {
     }
 }
 
-/// The row: 100 nodes, 10 killed at once.
+/// Kills 10 of 100 nodes at once.
 #[test]
-fn of_100_nodes_10_die_at_once() {
+fn mass_failure_is_detected_within_bound() {
     let mut world = World::settled(12, 100);
     for victim in 1..=10 {
         world.kill(victim * 7);
@@ -294,7 +294,7 @@ fn of_100_nodes_10_die_at_once() {
 }
 
 #[test]
-fn a_partition_of_100_nodes_heals_within_the_bound() {
+fn large_partition_heals_within_bound() {
     let mut world = World::settled(13, 100);
     world.partition(&nodes(1..=50), &nodes(51..=100));
     world.run(6 * SECOND);
@@ -304,7 +304,7 @@ fn a_partition_of_100_nodes_heals_within_the_bound() {
 }
 
 #[test]
-fn the_end_of_a_partition_kills_nobody_who_was_heard_all_the_time() {
+fn heal_does_not_kill_reachable_peers() {
     for seed in 0..20 {
         let mut world = World::settled(seed, 4);
         world.partition(&[1, 2], &[3, 4]);
@@ -315,9 +315,9 @@ fn the_end_of_a_partition_kills_nobody_who_was_heard_all_the_time() {
     }
 }
 
-/// Every fault at once; in the end all is well. The promises of every moment are checked by the world.
+/// Injects all kinds of faults, then heals them. The world checks the safety invariants at every step.
 #[test]
-fn views_agree_after_any_faults() {
+fn views_converge_after_random_faults() {
     for seed in 0..500 {
         let mut rng = Rng::from_seed(seed);
         let mut world = World::settled(seed, 3 + rng.below(4) as u32);
@@ -348,7 +348,7 @@ fn views_agree_after_any_faults() {
 }
 
 #[test]
-fn equal_seeds_give_equal_histories() {
+fn same_seed_gives_same_history() {
     let history = || {
         let mut world = World::settled(14, 7);
         world.loss_percent = 5;
@@ -368,7 +368,7 @@ fn started(me: u32, known: std::ops::RangeInclusive<u32>) -> Membership {
 }
 
 #[test]
-fn a_new_condition_is_news_before_the_next_round() {
+fn condition_change_spreads_before_next_round() {
     let (mut sender, mut receiver) = (started(1, 2..=2), started(2, 1..=1));
     for recovering in [false, true, false] {
         let condition = DataHealth { recovering, ..DataHealth::default() };
@@ -381,7 +381,7 @@ fn a_new_condition_is_news_before_the_next_round() {
 
 /// Otherwise the receiver would take the members that did not fit for unknown, and send them all back.
 #[test]
-fn a_digest_that_cannot_hold_all_members_says_which_ids_it_covers() {
+fn partial_digest_states_its_id_range() {
     let last = wire::MAX_UPDATES as u32 + 2;
     let mut membership = started(1, 2..=last);
     membership.members.iter_mut().for_each(|member| member.record.incarnation = 1);

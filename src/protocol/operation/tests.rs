@@ -86,7 +86,7 @@ fn describe_outcome(outcome: &Outcome) -> String {
 
 /// KV-6: each set needs its own quorum of live replicas.
 #[test]
-fn too_many_dead_replicas_make_an_operation_unavailable() {
+fn operation_without_live_quorum_is_unavailable() {
     let (current, next) = (need(&[1, 2, 3], 2), need(&[3, 4, 5], 2));
     let dead = |dead: &[u32]| {
         let is_alive = |node: NodeId| !dead.contains(&node.0);
@@ -99,7 +99,7 @@ fn too_many_dead_replicas_make_an_operation_unavailable() {
 }
 
 #[test]
-fn a_node_list_holds_each_node_once_in_order_of_arrival() {
+fn node_list_dedups_in_insertion_order() {
     let mut list: NodeList = [3, 1, 3].into_iter().map(NodeId).collect();
     assert_eq!(list.as_slice(), [3, 1].map(NodeId));
     list.extend([1, 2].map(NodeId));
@@ -108,7 +108,7 @@ fn a_node_list_holds_each_node_once_in_order_of_arrival() {
 }
 
 #[test]
-fn a_node_list_has_room_for_two_full_replica_sets_and_no_more() {
+fn node_list_caps_at_two_replica_sets() {
     let list: NodeList = (0..20).map(NodeId).collect();
     assert_eq!(list.len(), 2 * crate::types::MAX_COPIES);
 }

@@ -71,7 +71,7 @@ fn walk(tally: &Tally, sets: &[Need], choices: &[Vote], votes: &mut Vec<Vote>, l
 
 /// Every pair of sets of at most three nodes, up to renaming: sizes and overlap; every need up to one too many.
 #[test]
-fn every_vote_sequence_over_every_pair_of_small_sets_agrees_with_the_definition() {
+fn small_sets_match_naive_tally() {
     let mut seen = 0;
     for old in 0..=3u32 {
         for old_need in 0..=old as u8 + 1 {
@@ -100,7 +100,7 @@ fn all_sequences(sets: &[Need], nodes: u32) -> u64 {
 
 /// Votes of each node are independent, so every combination of what a node can have said covers longer sequences.
 #[test]
-fn every_combination_of_final_votes_over_three_and_three_agrees_with_the_definition() {
+fn final_votes_match_naive_tally() {
     for shared in 0..=3u32 {
         let nodes = 6 - shared;
         for combination in 0..4u32.pow(nodes) {
@@ -124,7 +124,7 @@ fn every_combination_of_final_votes_over_three_and_three_agrees_with_the_definit
 }
 
 #[test]
-fn a_pending_replica_alone_never_satisfies_the_old_set() {
+fn pending_replica_does_not_count_for_old_set() {
     let mut tally = Tally::joint(&need([1, 2, 3], 2), Some(&need([2, 3, 4], 2)));
     tally.ack(NodeId(3));
     tally.ack(NodeId(4));
@@ -134,7 +134,7 @@ fn a_pending_replica_alone_never_satisfies_the_old_set() {
 }
 
 #[test]
-fn lacking_names_the_first_set_that_is_short() {
+fn lacking_reports_first_short_set() {
     let mut tally = Tally::joint(&need([1], 1), Some(&need([1, 2, 3], 3)));
     assert_eq!(tally.lacking(), Some(1));
     tally.ack(NodeId(1));
@@ -150,7 +150,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn long_sequences_over_large_sets_agree_with_the_definition(
+    fn large_sets_match_naive_tally(
         current in large_set(),
         next in prop::option::of(large_set()),
         votes in prop::collection::vec(prop_oneof![(0..17u32).prop_map(Vote::Ack), (0..17u32).prop_map(Vote::Fail)], 0..40),

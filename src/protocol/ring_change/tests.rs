@@ -102,8 +102,9 @@ fn page(entries: Vec<(Key, Entry)>) -> Reply {
     Reply::Page { entries, more: false, floors: Vec::new() }
 }
 
+/// The stream ends even if the page announces more.
 #[test]
-fn an_empty_page_ends_a_stream_even_if_it_announces_more() {
+fn empty_page_ends_stream() {
     let mut plan = StreamPlan::default();
     plan.add(StreamKind::Push, &[NodeId(1)], &[NodeId(2)], TokenRange::ALL);
     let mut stream = plan.into_streams(Epoch(1)).next().unwrap();

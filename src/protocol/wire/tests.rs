@@ -1,4 +1,4 @@
-//! Everything that is said is read as it was, and nothing else is.
+//! Tests that every message round-trips and that invalid frames are refused.
 
 mod samples;
 
@@ -66,7 +66,7 @@ fn content(frame: &[u8]) -> (u8, &[u8]) {
 }
 
 #[test]
-fn everything_is_read_as_it_was_written() {
+fn all_messages_round_trip() {
     for envelope in envelopes() {
         let Ok(Frame::Envelope(read)) = first(&encoded(&envelope)) else { panic!("{envelope:?}") };
         assert_eq!(format!("{read:?}"), format!("{envelope:?}"));
@@ -80,7 +80,7 @@ fn everything_is_read_as_it_was_written() {
 
 /// A change here is a change of the format: raise `VERSION`.
 #[test]
-fn the_bytes_are_pinned() {
+fn wire_encoding_is_pinned() {
     let fetch = Body::Agent(agent::AgentMessage::Fetch);
     let short = encoded(&Envelope {
         from: NodeId(1),
@@ -97,7 +97,7 @@ fn the_bytes_are_pinned() {
 }
 
 #[test]
-fn every_variant_has_a_sample() {
+fn samples_cover_every_variant() {
     let mut said = vec![Vec::new(); 6];
     for envelope in envelopes() {
         said[0].push(postcard::to_stdvec(&envelope.request_id).unwrap());
@@ -137,7 +137,7 @@ fn variants<T: DeserializeOwned>() -> u8 {
 }
 
 #[test]
-fn frames_follow_each_other() {
+fn consecutive_frames_decode() {
     let all = frames();
     let bytes = all.concat();
     let mut frames = Frames::new(&bytes);
@@ -152,7 +152,7 @@ fn frames_follow_each_other() {
 }
 
 #[test]
-fn after_a_flaw_there_is_nothing_more() {
+fn decoding_stops_at_first_error() {
     let one = frames().remove(0);
     let mut bytes = one.repeat(3);
     bytes[one.len() + HEADER] ^= 1;
@@ -164,7 +164,7 @@ fn after_a_flaw_there_is_nothing_more() {
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_is_noticed() {
+fn truncation_and_bit_flips_are_detected() {
     for frame in frames() {
         for length in 1..frame.len() {
             let missing = match length {
@@ -191,7 +191,7 @@ fn every_cut_and_every_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn a_length_is_checked_before_there_is_anything_behind_it() {
+fn length_is_checked_before_content_arrives() {
     let claims = |length: u32| [b"KVW".as_slice(), &[VERSION, 1], &length.to_le_bytes()].concat();
     let most = MAX_CONTENT_BYTES as u32;
     assert_eq!(flaw(&claims(most + 1)), Some(FrameError::TooLong));
@@ -200,8 +200,9 @@ fn a_length_is_checked_before_there_is_anything_behind_it() {
     assert_eq!(flaw(&sealed(PeerList::KIND, &vec![0; PeerList::MAX_BYTES + 1])), Some(FrameError::TooLong));
 }
 
+/// A larger message is refused, and the output buffer is left unchanged.
 #[test]
-fn a_page_fits_and_what_does_not_is_refused_whole() {
+fn size_limit_allows_largest_page() {
     let put = |bytes: usize| {
         let body = Body::Request(Request::Absorb {
             epoch: samples::EPOCH,
@@ -225,9 +226,10 @@ fn a_page_fits_and_what_does_not_is_refused_whole() {
     assert_eq!(bytes, before);
 }
 
-/// Instead of each byte: a number as large as a length can be, and one byte more than the same number needs.
+/// Replaces each byte with a huge varint, and with an overlong encoding of the same number. The frame is refused, or it
+/// encodes to the same bytes.
 #[test]
-fn no_claim_of_any_part_is_believed() {
+fn forged_lengths_are_handled_safely() {
     for frame in frames() {
         let (kind, content) = content(&frame);
         for at in 0..content.len() {
@@ -246,7 +248,7 @@ fn no_claim_of_any_part_is_believed() {
 }
 
 #[test]
-fn a_key_and_a_topology_keep_their_limits() {
+fn decode_enforces_key_and_topology_limits() {
     for length in [1, Key::MAX_LEN] {
         let bytes = postcard::to_stdvec(&key(length)).unwrap();
         assert_eq!(postcard::from_bytes(&bytes), Ok(key(length)));
@@ -263,7 +265,7 @@ fn a_key_and_a_topology_keep_their_limits() {
 }
 
 #[test]
-fn what_would_break_its_reader_is_neither_sent_nor_read() {
+fn invalid_messages_fail_encode_and_decode() {
     let mut bytes = Vec::new();
     for body in samples::unsound() {
         let envelope = Envelope {
@@ -306,14 +308,14 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes_are_refused_or_a_frame(bytes in vec(any::<u8>(), 1..200), kind in 0_u8..4) {
+    fn random_bytes_are_refused_or_valid(bytes in vec(any::<u8>(), 1..200), kind in 0_u8..4) {
         prop_assert!(first(&bytes).is_err());
         prop_assert!(first(&[b"KVW\x01".as_slice(), &bytes].concat()).is_err());
         judge(kind, &bytes);
     }
 
     #[test]
-    fn what_damage_makes_of_a_message_is_refused_or_another(
+    fn damaged_message_is_refused_or_valid(
         which in any::<prop::sample::Index>(),
         damage in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), vec(any::<u8>(), 0..4)), 1..4),
     ) {

@@ -1,4 +1,4 @@
-//! Plans against the stage table and the naive ring, RING-6, and what `decode` refuses.
+//! Checks plans against the stage table and the naive ring (RING-6), and tests the validation in `decode`.
 
 use std::collections::BTreeSet;
 
@@ -123,7 +123,7 @@ fn check(topology: &Topology) {
 }
 
 #[test]
-fn plans_follow_the_table_when_nothing_changes() {
+fn stable_ring_plans_match_stage_table() {
     for (nodes, copies) in (0..=4).flat_map(|nodes| (1..=4).map(move |copies| (nodes, copies))) {
         check(&topology(copies, members(nodes), None));
     }
@@ -131,7 +131,7 @@ fn plans_follow_the_table_when_nothing_changes() {
 
 /// Every join, departure and change of weight among up to four members, at every stage and level.
 #[test]
-fn plans_follow_the_table_while_a_ring_changes() {
+fn changing_ring_plans_match_stage_table() {
     for nodes in 0..=4_u32 {
         let before = members(nodes);
         let mut afters = vec![[before.clone(), vec![member(7, "x", 4)]].concat()];
@@ -151,7 +151,7 @@ fn plans_follow_the_table_while_a_ring_changes() {
 }
 
 #[test]
-fn the_first_node_serves_from_the_first_stage() {
+fn first_node_serves_in_every_stage() {
     for stage in STAGES {
         let joining = topology(3, vec![], Some((stage, members(1))));
         let plan = joining.write_plan(Token(1), Level::Quorum).expect("a plan");
@@ -162,7 +162,7 @@ fn the_first_node_serves_from_the_first_stage() {
 }
 
 #[test]
-fn from_one_node_to_two_a_quorum_is_one_of_the_old_and_two_of_the_new() {
+fn join_needs_old_and_new_quorum() {
     let growing = topology(3, members(1), Some((Stage::Copying, members(2))));
     let plan = growing.write_plan(Token(1), Level::Quorum).expect("a plan");
     assert_eq!(plan.current, Need { replicas: replicas(&[1]), need: 1 });
@@ -172,7 +172,7 @@ fn from_one_node_to_two_a_quorum_is_one_of_the_old_and_two_of_the_new() {
 }
 
 #[test]
-fn without_members_there_is_no_plan() {
+fn empty_topology_has_no_plan() {
     let empty = Topology::empty(3, 128);
     assert_eq!(empty.write_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
     assert_eq!(empty.read_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
@@ -182,7 +182,7 @@ fn without_members_there_is_no_plan() {
 }
 
 #[test]
-fn nodes_are_those_of_both_rings() {
+fn nodes_include_both_rings() {
     let swapping = topology(2, members(3), Some((Stage::Copying, vec![member(7, "X", 5), member(2, "b", 6)])));
     let ids: Vec<_> = swapping.nodes().iter().map(|node| (node.id.0, node.vnodes)).collect();
     assert_eq!(ids, [(1, 3), (2, 3), (3, 3), (7, 5)]);
@@ -195,7 +195,7 @@ fn nodes_are_those_of_both_rings() {
 }
 
 #[test]
-fn moves_are_the_difference_of_the_rings() {
+fn moves_match_ring_diff() {
     let (before, after) = (members(4), members(5));
     let moving = topology(3, before.clone(), Some((Stage::Fencing, after.clone())));
     assert_eq!(moving.moves(), Ring::new(&before, 3).diff(&Ring::new(&after, 3)));
@@ -205,7 +205,7 @@ fn moves_are_the_difference_of_the_rings() {
 }
 
 #[test]
-fn topologies_are_shared_between_threads() {
+fn topology_is_send_and_sync() {
     fn shared<T: Send + Sync + 'static>() {}
     shared::<Arc<Topology>>();
 }
@@ -254,13 +254,13 @@ proptest! {
     #![proptest_config(config(64))]
 
     #[test]
-    fn what_is_encoded_is_decoded(record in sound()) {
+    fn record_round_trips(record in sound()) {
         let bytes = record.encode();
         prop_assert_eq!(TopologyRecord::decode(&bytes), Some(record));
     }
 
     #[test]
-    fn a_cut_or_lengthened_record_is_refused(record in sound(), more in any::<u8>()) {
+    fn truncated_or_padded_record_is_refused(record in sound(), more in any::<u8>()) {
         let bytes = record.encode();
         for len in 0..bytes.len() {
             prop_assert_eq!(TopologyRecord::decode(&bytes[..len]), None);
@@ -268,9 +268,9 @@ proptest! {
         prop_assert_eq!(TopologyRecord::decode(&[&bytes[..], &[more]].concat()), None);
     }
 
-    /// Damage is refused or gives another sound record; never a panic.
+    /// Decoding never panics. A record that decodes must encode to the same bytes.
     #[test]
-    fn a_damaged_record_is_refused_or_sound(
+    fn damaged_record_is_refused_or_valid(
         record in sound(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
     ) {
@@ -285,7 +285,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_are_refused_or_sound(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_refused_or_valid(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Some(decoded) = TopologyRecord::decode(&bytes) {
             prop_assert_eq!(decoded.encode(), bytes);
         }
@@ -293,7 +293,7 @@ proptest! {
 }
 
 #[test]
-fn a_topology_comes_back_from_its_bytes() {
+fn topology_round_trips() {
     let before = topology(3, members(3), Some((Stage::ReadBoth, members(4))));
     let after = Topology::decode(&before.encode()).expect("its own bytes");
     assert_eq!(after.record(), before.record());
@@ -301,9 +301,9 @@ fn a_topology_comes_back_from_its_bytes() {
     assert_eq!(after.ring().fingerprint(), before.ring().fingerprint());
 }
 
-/// The logs of a large cluster would otherwise bring a ring each.
+/// Without the cache, each log of a large cluster would build its own ring.
 #[test]
-fn equal_bytes_are_decoded_once() {
+fn cache_decodes_equal_bytes_once() {
     let (one, other) = (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());
     let mut decoded = TopologyCache::default();
     let first = decoded.decode(&one).expect("its own bytes");
@@ -313,7 +313,7 @@ fn equal_bytes_are_decoded_once() {
 }
 
 #[test]
-fn members_are_sorted_by_number() {
+fn members_are_sorted_by_id() {
     let shuffled = topology(
         2,
         vec![member(5, "e", 1), member(1, "a", 1)],
@@ -329,7 +329,7 @@ fn members_are_sorted_by_number() {
 
 /// Each limit by itself, just inside and just outside.
 #[test]
-fn decode_holds_every_limit() {
+fn decode_enforces_limits() {
     let many = |count: usize| -> Vec<Member> { (1..).take(count).map(|id| member(id, &format!("n{id}"), 1)).collect() };
     let base = || TopologyRecord { next_node: NodeId(2_000), ..record(3, members(2), None) };
     let during = |old: Vec<Member>, new: Vec<Member>| TopologyRecord {
@@ -385,9 +385,9 @@ fn decode_holds_every_limit() {
     }
 }
 
-/// Lengths are claims: a few bytes that announce 2^60 members allocate nothing near it.
+/// A few bytes that announce 2^60 members must not cause a large allocation.
 #[test]
-fn an_absurd_length_is_refused() {
+fn huge_length_prefix_is_refused() {
     let bytes = record(3, vec![], None).encode();
     let members_at = bytes.len() - 2;
     let absurd = [&bytes[..members_at], &[0xff; 8], &[0x0f]].concat();

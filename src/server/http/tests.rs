@@ -1,4 +1,4 @@
-//! Real sockets on the loopback, and every byte of a request by hand.
+//! Tests the HTTP server with hand-written requests over loopback sockets.
 
 mod fake;
 mod hostile;
@@ -17,7 +17,7 @@ fn server() -> Server {
 }
 
 #[test]
-fn a_value_is_stored_read_and_deleted() {
+fn put_get_delete_round_trip() {
     let server = server();
     let reply = server.ask("GET", "/kv/apple", "");
     assert_eq!((reply.status, reply.code()), (404, None));
@@ -40,7 +40,7 @@ fn a_value_is_stored_read_and_deleted() {
 }
 
 #[test]
-fn an_answer_names_who_has_voted() {
+fn response_headers_list_replicas_and_acks() {
     let server = server();
     for (method, status) in [("GET", 404), ("PUT", 200), ("GET", 200), ("HEAD", 200), ("DELETE", 200)] {
         let reply = server.ask(method, "/kv/apple", "");
@@ -66,7 +66,7 @@ fn requests_are_counted_by_pattern() {
 }
 
 #[test]
-fn a_refused_read_does_not_say_that_nothing_was_changed() {
+fn read_errors_omit_nothing_changed_note() {
     let server = server();
     for path in ["/kv/", "/kv/%", "/kv/k?ttl=1s", "/keys?limit=0", "/nowhere", "/clear"] {
         assert!(!server.ask("GET", path, "").json()["message"].as_str().unwrap().contains("changed"), "{path}");
@@ -74,7 +74,7 @@ fn a_refused_read_does_not_say_that_nothing_was_changed() {
 }
 
 #[test]
-fn keys_are_listed_page_by_page() {
+fn key_listing_is_paginated() {
     let server = server();
     for key in ["a", "b", "%ff"] {
         assert_eq!(server.ask("PUT", &format!("/kv/{key}"), "").status, 200);
@@ -95,7 +95,7 @@ fn keys_are_listed_page_by_page() {
 }
 
 #[test]
-fn a_client_that_has_the_version_is_told_so() {
+fn matching_etag_returns_304() {
     let server = server();
     let version = server.ask("PUT", "/kv/k", "v").field("etag").to_owned();
     for (tags, status) in [
@@ -114,7 +114,7 @@ fn a_client_that_has_the_version_is_told_so() {
 }
 
 #[test]
-fn parameters_reach_the_node_and_others_are_refused() {
+fn query_parameters_are_validated_and_forwarded() {
     let server = server();
     for (method, target, call) in [
         ("GET", "/kv/k?consistency=one", "get Some(One)"),
@@ -166,7 +166,7 @@ fn parameters_reach_the_node_and_others_are_refused() {
 }
 
 #[test]
-fn a_key_is_all_that_stands_behind_the_prefix() {
+fn key_is_percent_decoded_path_suffix() {
     let server = server();
     let mut written: Vec<&str> =
         vec!["a", "a%2Fb/", "/", "%2f/", "%00", "%ff%fe", "a+b", "%20", "..", "../x", "k/remove"];
@@ -191,7 +191,7 @@ fn a_key_is_all_that_stands_behind_the_prefix() {
 }
 
 #[test]
-fn pages_health_and_figures() {
+fn serves_status_health_and_metrics() {
     let server = server();
     for (path, page) in [("/status", "Status"), ("/ring", "Ring"), ("/members", "Members")] {
         let reply = server.ask("GET", path, "");
@@ -224,7 +224,7 @@ fn pages_health_and_figures() {
 }
 
 #[test]
-fn nodes_talk_to_each_other() {
+fn peer_routes_validate_and_forward_requests() {
     let server = server();
     let frames = vec![7; 100_000];
     let hear = |fields: &str| server.connect().ask("POST", "/peer/frames", fields, &frames);
@@ -249,8 +249,9 @@ fn nodes_talk_to_each_other() {
     assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E135")));
 }
 
+/// Another node may have taken over an address. A request can therefore name the cluster and node that it expects.
 #[test]
-fn an_address_is_no_identity() {
+fn wrong_cluster_or_node_returns_421() {
     let server = server();
     let (cluster, node) = ("kvsim-cluster: 0000000000000abc\r\n", "kvsim-node: 7\r\n");
     for fields in [String::new(), cluster.to_owned(), format!("{cluster}{node}")] {
@@ -270,7 +271,7 @@ fn an_address_is_no_identity() {
 }
 
 #[test]
-fn errors_of_the_node_have_its_codes() {
+fn node_errors_map_to_http_statuses() {
     let server = server();
     for (method, target, status, code) in [
         ("GET", "/kv/no%20quorum", 503, "KV-E201"),
@@ -297,7 +298,7 @@ fn errors_of_the_node_have_its_codes() {
 }
 
 #[test]
-fn other_methods_and_other_paths_are_said_to_be_so() {
+fn unknown_methods_and_paths_are_rejected() {
     let server = server();
     for (method, target, allowed) in [
         ("PATCH", "/kv/k", "GET,HEAD,PUT,POST,DELETE"),
@@ -320,7 +321,7 @@ fn other_methods_and_other_paths_are_said_to_be_so() {
 }
 
 #[test]
-fn a_connection_serves_requests_one_after_the_other() {
+fn keep_alive_and_pipelining_work() {
     let server = server();
     let mut client = server.connect();
     for round in 0..50 {
@@ -336,8 +337,10 @@ fn a_connection_serves_requests_one_after_the_other() {
     assert_eq!((bodies[1].as_str(), bodies[3].as_str()), ("one", "two"));
 }
 
+/// The server closes after `Connection: close`, HTTP/1.0, an unread body or a chunked body. It does not answer a
+/// pipelined request.
 #[test]
-fn a_connection_ends_where_the_next_request_could_not_be_found() {
+fn non_reusable_connection_is_closed() {
     let server = server();
     let closing = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: x, Close\r\n\r\n";
     let old = "GET /healthz HTTP/1.0\r\nHost: localhost\r\nConnection: keep-alive\r\n\r\n";
@@ -355,7 +358,7 @@ fn a_connection_ends_where_the_next_request_could_not_be_found() {
 }
 
 #[test]
-fn a_body_waits_for_leave_to_be_sent() {
+fn expect_100_continue_is_honored() {
     let server = server();
     let mut client = server.connect();
     client.send("PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n");
@@ -365,7 +368,7 @@ fn a_body_waits_for_leave_to_be_sent() {
 }
 
 #[test]
-fn the_limits_themselves_are_allowed() {
+fn requests_exactly_at_limits_are_accepted() {
     let server = server();
     assert_eq!(server.ask("PUT", "/kv/k", [0; 1000]).status, 200);
     let bare = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nx: \r\n\r\n";
@@ -380,7 +383,7 @@ fn the_limits_themselves_are_allowed() {
 }
 
 #[test]
-fn too_many_connections_are_turned_away() {
+fn excess_connections_get_503() {
     let server = Server::start(HttpLimits { connections: 3, ..HttpLimits::default() });
     let mut clients = [(); 3].map(|()| server.connect());
     for client in &mut clients {
@@ -419,7 +422,7 @@ fn too_many_connections_are_turned_away() {
 }
 
 #[test]
-fn idle_clients_do_not_keep_nodes_out() {
+fn idle_clients_do_not_block_peers() {
     let idle = Duration::from_secs(3_600);
     let server = Server::start(HttpLimits { connections: 2, peer_connections: 2, idle, ..HttpLimits::default() });
     let post = |node: &mut Client| node.ask("POST", "/peer/frames", "Kvsim-Cluster: 0000000000000abc\r\n", "").status;
@@ -432,7 +435,7 @@ fn idle_clients_do_not_keep_nodes_out() {
 }
 
 #[test]
-fn a_cluster_in_one_process_is_asked_by_no_nodes() {
+fn in_process_cluster_has_no_peer_routes() {
     let server = Server::of_cluster();
     assert_eq!(server.ask("GET", "/healthz", "").status, 200);
     for path in ["/peer/frames", "/peer/join"] {
@@ -443,7 +446,7 @@ fn a_cluster_in_one_process_is_asked_by_no_nodes() {
 }
 
 #[test]
-fn an_idle_connection_is_closed_and_one_at_work_is_not() {
+fn idle_timeout_spares_busy_connections() {
     let span = Duration::from_millis(200);
     let server = Server::start(HttpLimits { idle: span, ..HttpLimits::default() });
     let mut working = server.connect();
@@ -460,7 +463,7 @@ fn an_idle_connection_is_closed_and_one_at_work_is_not() {
 }
 
 #[test]
-fn it_stops_when_the_requests_under_way_are_answered() {
+fn shutdown_drains_in_flight_requests() {
     let mut server = server();
     let (mut working, mut idle) = (server.connect(), server.connect());
     assert_eq!(idle.ask("GET", "/healthz", "", "").status, 200);
@@ -479,7 +482,7 @@ fn it_stops_when_the_requests_under_way_are_answered() {
 }
 
 #[test]
-fn it_does_not_wait_for_ever_to_stop() {
+fn shutdown_gives_up_after_timeout() {
     let mut server = Server::start(HttpLimits { finish: Duration::from_millis(50), ..HttpLimits::default() });
     let mut client = server.connect();
     client.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -492,7 +495,7 @@ fn it_does_not_wait_for_ever_to_stop() {
 }
 
 #[test]
-fn a_panic_of_the_node_costs_one_connection() {
+fn handler_panic_closes_only_its_connection() {
     let server = server();
     let mut client = server.connect();
     client.send("GET /kv/panic HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -501,7 +504,7 @@ fn a_panic_of_the_node_costs_one_connection() {
 }
 
 #[test]
-fn this_machine_has_three_names() {
+fn only_loopback_hosts_are_local() {
     for host in ["localhost", "LOCALHOST", "127.0.0.1", "[::1]", "localhost:1", "127.0.0.1:65535", "[::1]:80"] {
         assert!(head::is_local(host), "{host}");
     }
@@ -523,9 +526,9 @@ fn shared() -> &'static Server {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// However much of it is escaped.
+    /// Any percent-encoding of a key names the same key.
     #[test]
-    fn keys_and_values_of_any_bytes_come_back(
+    fn arbitrary_keys_and_values_round_trip(
         key in prop::collection::vec(any::<(u8, bool)>(), 1..60),
         value in prop::collection::vec(any::<u8>(), 0..300),
     ) {
@@ -544,9 +547,9 @@ proptest! {
         prop_assert_eq!(client.ask("GET", &format!("/kv/{target}"), "", "").status, 404);
     }
 
-    /// Whether all of it has come or only a part is not decided by where it is cut.
+    /// Bytes after the head do not change its length. A truncated head is incomplete wherever it is cut.
     #[test]
-    fn a_head_is_found_in_any_bytes(bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 0..300_usize) {
+    fn head_is_complete_only_at_blank_line(bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 0..300_usize) {
         let whole = [b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", bytes.as_slice()].concat();
         prop_assert_eq!(head::length(&whole).unwrap(), Some(35));
         let part = &whole[..cut.min(34)];

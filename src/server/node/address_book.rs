@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_address_is_right_whoever_tells_it() {
+    fn newest_address_wins() {
         let mut addresses = AddressBook::default();
         assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:1", 5), peer(2, "127.0.0.1:2", 5)]), [NodeId(1), NodeId(2)]);
         assert_eq!(addresses.merge(&[peer(1, "127.0.0.1:91", 4), peer(3, "127.0.0.1:3", 1)]), [NodeId(3)]);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_read_again_and_what_is_no_line_is_left_out() {
+    fn text_round_trips_and_skips_invalid_lines() {
         let mut addresses = AddressBook::default();
         addresses.merge(&[peer(1, "127.0.0.1:1", 0), peer(2, "127.0.0.1:2", 7)]);
         let text = addresses.to_text();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn book_holds_at_most_a_full_ring() {
+    fn book_is_capped_at_max_nodes() {
         let mut addresses = AddressBook::default();
         addresses.merge(&Vec::from_iter((0..2_000).map(|node| peer(node, "127.0.0.1:1", 0))));
         assert_eq!(addresses.0.len(), MAX_NODES);

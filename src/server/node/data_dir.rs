@@ -225,7 +225,7 @@ mod tests {
     use crate::server::node::NodeFlags;
 
     #[test]
-    fn last_member_votes_once_it_is_started_alone() {
+    fn recover_alone_makes_last_member_voter() {
         let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
         let start = |is_alone| {
             let (flags, data_dir) = (NodeFlags { port: 1, id: None, join: None }, Some(directory.path().into()));

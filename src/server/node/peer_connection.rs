@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_go_whole_over_one_connection() {
+    fn batches_reuse_one_connection() {
         let (listener, address) = listener();
         let peer = thread::spawn(move || {
             let (mut connection, _) = listener.accept().unwrap();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_was_closed_or_answered_otherwise_is_replaced() {
+    fn reconnects_after_close_or_error_status() {
         let (listener, address) = listener();
         let peer = thread::spawn(move || {
             let refusal: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\n\r\nno";
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_does_not_answer_is_given_up() {
+    fn silent_peer_times_out() {
         let (listener, address) = listener();
         let mut client = PeerConnection::new(&address, NODE, Duration::from_millis(50));
         let error = client.post(b"1").unwrap_err();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_bytes_wait_and_no_more() {
+    fn byte_budget_limits_queue() {
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         let first = budget.reserve(MAX_QUEUED_BYTES - 10).unwrap();
         let second = budget.reserve(10).unwrap();

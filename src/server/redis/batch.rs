@@ -185,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn largest_read_fails_if_values_do_not_fit() {
+    fn largest_read_fails_with_oom() {
         let replies = run_on_large_values([on_300_keys("mget"), "strlen other".to_owned()]);
         assert!(matches!(&replies[0], Resp::Error(error) if error.starts_with("OOM ")));
         assert_eq!(replies[1], Resp::Integer(1 << 20));
     }
 
     #[test]
-    fn keys_are_counted_and_deleted_without_their_values() {
+    fn exists_and_del_need_no_values() {
         let [exists, del, mget] = ["exists", "del", "mget"].map(on_300_keys);
         let replies = run_on_large_values([exists, del, "set 299 new".to_owned(), mget]);
         assert_eq!(replies[..2], [Resp::Integer(300), Resp::Integer(300)]);
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_write_beside_others_of_its_command_is_indeterminate() {
+    fn busy_partial_write_is_indeterminate() {
         let error = super::partial(&Error::Busy { in_flight: 9 }.to_string(), "some were written");
         assert!(error.starts_with("KV-E202 busy") && error.contains(": some were written; try again"), "{error}");
     }

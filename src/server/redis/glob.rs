@@ -101,9 +101,9 @@ mod tests {
         }
     }
 
-    /// A matcher that tries every part for every star would not come back.
+    /// A naive backtracking matcher would not finish.
     #[test]
-    fn many_stars_take_no_longer_than_the_lengths_multiplied() {
+    fn many_stars_avoid_exponential_backtracking() {
         let pattern = b"a*".repeat(500);
         let text = [vec![b'a'; 1_000], vec![b'b']].concat();
         assert!(matches(&pattern, &text));
@@ -112,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_matches_what_a_naive_one_does(pattern in r"[ab*?\[\]^\\-]{0,10}", text in r"[ab\]\[-]{0,8}") {
+        fn agrees_with_naive_matcher(pattern in r"[ab*?\[\]^\\-]{0,10}", text in r"[ab\]\[-]{0,8}") {
             prop_assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), naive(pattern.as_bytes(), text.as_bytes()));
         }
     }

@@ -150,9 +150,9 @@ mod tests {
     }
 
     proptest! {
-        /// Others come and go between the pages.
+        /// Other keys are added and deleted between the pages.
         #[test]
-        fn a_scan_returns_what_stays_exactly_once(
+        fn scan_returns_stable_keys_exactly_once(
             staying in proptest::collection::btree_set(0_u16..500, 0..60),
             others in proptest::collection::vec((500_u16..600, any::<bool>()), 0..60),
             count in 1_usize..20,
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_deleted_is_not_counted_nor_drawn() {
+    fn dbsize_and_randomkey_skip_deleted_keys() {
         let table = FakeKeyspace::of((0..1_000).map(|number| (number, number == 7)));
         assert_eq!(table.answer(&KeyQuery::Count), Resp::Integer(1));
         assert_eq!(table.answer(&KeyQuery::Random), Resp::bulk("7"));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_those_that_match() {
+    fn pattern_and_type_filter_keys() {
         let table = FakeKeyspace::of((0..30).map(|number| (number, true)));
         let mut found = texts(&table.answer(&KeyQuery::Keys { pattern: "1?".into() }));
         found.sort();

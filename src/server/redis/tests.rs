@@ -1,4 +1,4 @@
-//! Real sockets on the loopback, and every byte of a request by hand.
+//! Tests the Redis server with hand-written requests over loopback sockets.
 
 mod databases;
 mod hostile;
@@ -149,7 +149,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_VALUE: usize = 1 << 20;
 
 #[test]
-fn a_pipeline_is_answered_in_order_however_it_is_cut() {
+fn fragmented_pipeline_is_answered_in_order() {
     let served = Served::start(10);
     let mut client = served.client();
     let request = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n*2\r\n$3\r\nGET\r\n$1\r\na\r\nGET b\r\nPING\r\nGET\r\n";
@@ -163,7 +163,7 @@ fn a_pipeline_is_answered_in_order_however_it_is_cut() {
 }
 
 #[test]
-fn one_client_more_than_the_most_is_refused_without_harm() {
+fn max_clients_is_enforced() {
     // Both ends of a connection are in this process.
     assert!(
         descriptors_for_connections(2 * MANY + 10) >= 2 * MANY + 10,
@@ -196,7 +196,7 @@ const MANY: usize = 1_000;
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "only time shows that nothing happens")]
-fn who_does_not_take_its_answers_is_not_read_from() {
+fn slow_client_gets_backpressure() {
     let served = Served::start(10);
     let mut greedy = served.client();
     let text = "x".repeat(50_000);
@@ -230,7 +230,7 @@ fn who_does_not_take_its_answers_is_not_read_from() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the server is asked until it has come so far")]
-fn long_answers_are_held_back_before_there_are_many() {
+fn large_replies_keep_output_buffer_bounded() {
     let served = Served::start(10);
     let (mut greedy, mut other) = (served.client(), served.client());
     // No request is as long as the value that comes of them.
@@ -265,7 +265,7 @@ fn long_answers_are_held_back_before_there_are_many() {
 }
 
 #[test]
-fn short_values_are_taken_together_however_long_others_are() {
+fn small_commands_batch_despite_large_values() {
     let served = Served::start(10);
     let mut client = served.client();
     for pieces in 1..=5 {
@@ -295,7 +295,7 @@ fn short_values_are_taken_together_however_long_others_are() {
 }
 
 #[test]
-fn a_value_that_looks_like_http_is_a_value() {
+fn http_like_value_is_accepted() {
     let served = Served::start(10);
     let mut client = served.client();
     client.ask("SET a HTTP/1.1", "+OK\r\n");
@@ -304,7 +304,7 @@ fn a_value_that_looks_like_http_is_a_value() {
 }
 
 #[test]
-fn a_key_that_a_node_lacks_counts() {
+fn info_counts_key_missing_on_one_replica() {
     let served = Served::realtime();
     let mut client = served.client();
     assert!(client.run("KVSIM kill node3").contains("node3 is down"));
@@ -315,7 +315,7 @@ fn a_key_that_a_node_lacks_counts() {
 }
 
 #[test]
-fn info_in_a_pipeline_tells_what_came_before_it_has_made() {
+fn pipelined_info_sees_earlier_writes() {
     let served = Served::start(10);
     let mut client = served.client();
     let text = |keys| format!("$44\r\n# Keyspace\r\ndb0:keys={keys},expires=0,avg_ttl=0\r\n\r\n");
@@ -326,7 +326,7 @@ fn info_in_a_pipeline_tells_what_came_before_it_has_made() {
 }
 
 #[test]
-fn what_is_asked_of_all_keys_sees_what_was_sent_before() {
+fn keyspace_commands_see_earlier_writes() {
     for served in [Served::start(10), Served::realtime()] {
         let mut client = served.client();
         client.send("SET a 1\r\nDBSIZE\r\nKEYS *\r\nDEL a\r\nDBSIZE\r\nMULTI\r\nSET b 1\r\nEXEC\r\nSCAN 0\r\nPING\r\n");
@@ -335,10 +335,10 @@ fn what_is_asked_of_all_keys_sees_what_was_sent_before() {
     }
 }
 
-/// The kernel tells once of bytes and of an end that come together.
+/// The kernel raises only one event when data and EOF arrive together.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_connection_that_ends_with_its_last_bytes_is_closed() {
+fn eof_with_last_bytes_closes_connection() {
     use rustix::net::{SendFlags, send};
     let served = Served::start(10);
     // An end in the middle of a request, and one behind a request that wants its answer.
@@ -351,10 +351,10 @@ fn a_connection_that_ends_with_its_last_bytes_is_closed() {
     }
 }
 
-/// The line and the end of the connection come together. `tests/redis_http.rs` has one whose end comes later.
+/// The command and the EOF arrive together. `tests/redis_http.rs` tests an EOF that arrives later.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_command_ends_when_its_client_closes_in_the_same_packet() {
+fn eof_in_same_packet_cancels_command() {
     use rustix::net::{SendFlags, send};
     let served = Served::realtime();
     let mut client = served.client();
@@ -364,7 +364,7 @@ fn a_command_ends_when_its_client_closes_in_the_same_packet() {
 }
 
 #[test]
-fn keys_that_expire_are_counted() {
+fn info_counts_expiring_keys() {
     let served = Served::start(10);
     let mut client = served.client();
     client.ask("MSET a 1 b 2 c 3", "+OK\r\n");
@@ -395,7 +395,7 @@ fn engines(directory: Option<&Path>) -> [Box<dyn RedisEngine>; 2] {
 }
 
 #[test]
-fn a_cluster_knows_whether_it_is_on_disk() {
+fn engine_reports_whether_on_disk() {
     let folder = tempfile::tempdir().unwrap();
     for engine in engines(None) {
         assert!(!engine.stats().is_on_disk);
@@ -406,7 +406,7 @@ fn a_cluster_knows_whether_it_is_on_disk() {
 }
 
 #[test]
-fn the_first_and_the_last_line_say_what_holds() {
+fn startup_and_shutdown_lines_describe_cluster() {
     let sizes = [(5, 3), (3, 3), (2, 3), (1, 3), (1, 1), (0, 3)].map(|(nodes, copies)| describe_size(nodes, copies));
     assert_eq!(
         sizes,
@@ -429,7 +429,7 @@ fn the_first_and_the_last_line_say_what_holds() {
 }
 
 #[test]
-fn who_says_all_at_once_and_leaves_still_gets_its_answers() {
+fn half_closed_client_gets_replies() {
     let served = Served::start(10);
     let mut client = served.client();
     client.send("SET a 1\r\nGET a\r\n");

@@ -13,7 +13,7 @@ fn offered(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn commands_come_first() {
+fn first_word_completes_to_command() {
     assert_eq!(offered("ad"), ["addnode", "advance"]);
     assert_eq!(offered("get a; AD"), ["addnode", "advance"]);
     assert_eq!(offered("help exi"), ["exists", "exit"]);
@@ -22,7 +22,7 @@ fn commands_come_first() {
 }
 
 #[test]
-fn arguments_are_offered_by_their_kind() {
+fn arguments_complete_by_kind() {
     assert_eq!(offered("kill n"), ["node1", "Node3"]);
     assert_eq!(offered("addnode "), ["node2"]);
     assert_eq!(offered("get "), ["apple", "\"a b\""]);
@@ -34,7 +34,7 @@ fn arguments_are_offered_by_their_kind() {
 }
 
 #[test]
-fn flags_and_their_values() {
+fn flags_and_flag_values_complete() {
     assert_eq!(offered("put a 1 --"), ["--ttl", "--consistency", "--via"]);
     assert_eq!(offered("put a 1 --via n"), ["node1", "Node3"]);
     assert_eq!(offered("put --consistency quorum ap"), ["apple"], "a flag's value is no argument");
@@ -45,14 +45,14 @@ fn flags_and_their_values() {
 }
 
 #[test]
-fn nothing_is_offered_within_quotes() {
+fn no_completion_inside_quotes() {
     assert_eq!(offered("get \"a"), [""; 0]);
     assert_eq!(offered("put \"a b\" 1 --t"), ["--ttl"], "a quoted word is one word");
     assert_eq!(offered("put \"a\\\" ; \" 1 --t"), ["--ttl"]);
 }
 
 #[test]
-fn hints_name_what_is_still_to_come() {
+fn hint_shows_remaining_arguments() {
     let hint = |text| word_at_end(text).hint();
     assert_eq!(hint("put "), Some("KEY VALUE".to_owned()));
     assert_eq!(hint("put a "), Some("VALUE".to_owned()));
@@ -64,7 +64,7 @@ fn hints_name_what_is_still_to_come() {
 }
 
 #[test]
-fn no_input_makes_it_panic() {
+fn odd_input_does_not_panic() {
     for text in ["\u{e9}", "put \u{e9}", "'", "\"", ";", "put ;", "\\", "mput", "put a --ttl", "\u{1f980} \u{1f980}"] {
         offered(text);
         word_at_end(text).hint();
@@ -72,7 +72,7 @@ fn no_input_makes_it_panic() {
 }
 
 #[test]
-fn few_keys_are_remembered() {
+fn recent_keys_are_capped() {
     let mut names = KnownNames::default();
     (0..1_000_u32).for_each(|key| names.use_key(&key.to_le_bytes()));
     assert_eq!(names.keys.len(), RECENT_KEYS);

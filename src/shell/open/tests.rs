@@ -8,7 +8,7 @@ fn greeting(nodes: usize, levels: Levels) -> String {
 }
 
 #[test]
-fn banner_describes_the_cluster_that_exists() {
+fn banner_describes_actual_cluster() {
     let text = greeting(2, Levels { read: Level::One, write: Level::All });
     assert!(
         text.contains("2 nodes: node1, node2\nEach key is stored on 2 nodes. A read waits for 1, and a write for 2.")

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn of_a_pasted_session_only_the_commands_are_run() {
+fn pasted_transcript_runs_only_commands() {
     let session = "$ kvsim --ephemeral\nkvsim> put a 1\n[node2] PUT a = 1\nkvsim> get a\n1\nread from node2's log\n";
     assert_eq!(typed_in(session), "put a 1\nget a");
     let quoted = "put note \"see\nkvsim> del a\nend\"";
@@ -12,7 +12,7 @@ fn of_a_pasted_session_only_the_commands_are_run() {
 }
 
 #[test]
-fn a_paste_that_arrives_line_by_line_ends_with_a_pause() {
+fn pause_ends_line_by_line_paste() {
     let (mut paste, at_once) = (Paste::default(), Time(0));
     for (line, waited, is_output) in [
         ("$ kvsim --ephemeral", Time::SECOND, true),

@@ -5,13 +5,13 @@ fn lines_of(input: impl BufRead) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn lines_end_with_a_newline_or_the_input() {
+fn lines_end_at_newline_or_eof() {
     assert_eq!(lines_of(&b"a\n\nb"[..]), [b"a".to_vec(), b"".to_vec(), b"b".to_vec()]);
     assert_eq!(lines_of(&b""[..]), Vec::<Vec<u8>>::new());
 }
 
 #[test]
-fn a_line_beyond_the_limit_is_passed_over_without_keeping_it() {
+fn overlong_line_is_truncated() {
     let long = io::repeat(b'a').take(100 << 20);
     let input = io::BufReader::new(long.chain(&b"\nget a\n"[..]));
     let all = lines_of(input);
@@ -21,7 +21,7 @@ fn a_line_beyond_the_limit_is_passed_over_without_keeping_it() {
 }
 
 #[test]
-fn a_line_of_exactly_the_limit_is_kept() {
+fn line_at_limit_is_kept() {
     let input = io::BufReader::new(io::repeat(b'a').take(MAX_LINE as u64).chain(&b"\nb"[..]));
     let sizes: Vec<usize> = lines_of(input).iter().map(Vec::len).collect();
     assert_eq!(sizes, [MAX_LINE, 1]);

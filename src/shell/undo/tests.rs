@@ -83,7 +83,7 @@ const LINES: [&str; 22] = [
 ];
 
 #[test]
-fn each_prefix_done_again_is_what_it_was() {
+fn replay_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
     let kept: Vec<&str> = world.undo.entries.iter().map(|done| &*done.text).collect();
@@ -100,7 +100,7 @@ fn each_prefix_done_again_is_what_it_was() {
 }
 
 #[test]
-fn what_is_taken_back_can_be_done_otherwise() {
+fn back_restores_state_for_new_commands() {
     let mut world = World::new();
     world.run_all(&["put apple 1", "removenode node4"]);
     let before = world.hashes[1];
@@ -121,7 +121,7 @@ fn what_is_taken_back_can_be_done_otherwise() {
 }
 
 #[test]
-fn a_moment_in_the_past_is_what_it_was_then() {
+fn goto_restores_past_state() {
     let mut world = World::new();
     world.run_all(&["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
     let mut other = World::new();
@@ -140,9 +140,9 @@ fn a_moment_in_the_past_is_what_it_was_then() {
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
 }
 
-/// A person stops what takes long: again it is stopped at the same place.
+/// The replay stops the command at the same point as Ctrl-C did.
 #[test]
-fn what_was_stopped_is_stopped_again() {
+fn interrupted_command_replays_identically() {
     let mut world = World::new();
     let interrupt = CtrlC::default();
     world.cluster.set_interrupt(interrupt.flag());
@@ -159,7 +159,7 @@ fn what_was_stopped_is_stopped_again() {
 }
 
 #[test]
-fn files_are_read_again_and_not_written() {
+fn replay_rereads_loads_and_skips_dumps() {
     let folder = tempfile::tempdir().unwrap();
     let (loaded, dumped) = (folder.path().join("in.tsv"), folder.path().join("out.tsv"));
     fs::write(&loaded, "a\t1\nb\t2\n").unwrap();
@@ -182,7 +182,7 @@ fn contents(world: &World, path: &Path) -> Vec<(Vec<u8>, String)> {
 }
 
 #[test]
-fn a_directory_gets_its_earlier_bytes_back() {
+fn back_restores_data_directory_bytes() {
     let folder = tempfile::tempdir().unwrap();
     World::in_directory(Some(folder.path())).run_all(&["put yesterday 1", "advance 1s", "kill node1 --power-loss"]);
     let mut world = World::in_directory(Some(folder.path()));
@@ -199,7 +199,7 @@ fn a_directory_gets_its_earlier_bytes_back() {
 }
 
 #[test]
-fn a_replay_that_is_stopped_or_differs_changes_nothing() {
+fn failed_replay_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::in_directory(Some(folder.path()));
     world.run_all(&["put a 1", "addnode node5", "put b 2"]);
@@ -219,7 +219,7 @@ fn a_replay_that_is_stopped_or_differs_changes_nothing() {
 
 /// A command that is left out of the undo log must change nothing: `check` once did.
 #[test]
-fn a_replay_is_exact_after_the_example_of_any_command() {
+fn replay_is_exact_after_every_example() {
     let others = ["load", "dump", "demo", "benchmark", "lesson", "save", "source"];
     for spec in crate::command::grammar::SPECS.iter().filter(|spec| !others.contains(&spec.name)) {
         let mut world = World::new();
@@ -231,7 +231,7 @@ fn a_replay_is_exact_after_the_example_of_any_command() {
 }
 
 #[test]
-fn a_backup_in_the_data_directory_is_not_deleted() {
+fn back_keeps_backup_in_data_directory() {
     let (data, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut world = World::in_directory(Some(data.path()));
     world.run_all(&["put apple 1"]);

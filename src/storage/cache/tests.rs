@@ -134,7 +134,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_small_cache_is_the_naive_one(capacity in 0_usize..9, actions in prop::collection::vec(action(16), 0..200)) {
+    fn small_cache_matches_naive_lru(capacity in 0_usize..9, actions in prop::collection::vec(action(16), 0..200)) {
         let mut cache = Placed::new(capacity);
         let mut naive = Naive { capacity, ..Naive::default() };
         for action in actions {
@@ -161,7 +161,7 @@ proptest! {
 }
 
 #[test]
-fn each_shard_of_a_large_cache_is_a_naive_one() {
+fn each_shard_matches_naive_lru() {
     let capacity = 4_099;
     let mut cache = Placed::new(capacity);
     let shards = cache.cache.shards.len();
@@ -192,7 +192,7 @@ fn each_shard_of_a_large_cache_is_a_naive_one() {
 }
 
 #[test]
-fn shards_follow_the_capacity_and_never_exceed_it() {
+fn shard_count_scales_with_capacity() {
     let cases = [(0, 1), (1, 1), (4_095, 1), (4_096, 4), (8_191, 4), (8_192, 8), (65_536, 64), (usize::MAX, 64)];
     for (entries, shards) in cases {
         let cache = Cache::new(entries);
@@ -203,7 +203,7 @@ fn shards_follow_the_capacity_and_never_exceed_it() {
 }
 
 #[test]
-fn a_key_spread_over_the_table_spreads_over_the_cache() {
+fn cache_sharding_is_independent_of_table() {
     // Keys of one shard of the table (equal top bits) still use every shard of the cache.
     let mut cache = Placed::new(1 << 20);
     for key in (0..200_000).map(key).filter(|key| key.token().0 >> 56 == 7) {
@@ -213,7 +213,7 @@ fn a_key_spread_over_the_table_spreads_over_the_cache() {
 }
 
 #[test]
-fn a_removed_value_is_freed() {
+fn removed_or_replaced_value_is_freed() {
     let mut cache = Placed::new(10);
     let first = value(1);
     let second = value(2);
@@ -226,7 +226,7 @@ fn a_removed_value_is_freed() {
 }
 
 #[test]
-fn a_place_that_another_key_or_version_has_taken_finds_nothing() {
+fn stale_cache_index_misses() {
     let cache = Cache::new(1);
     let place = cache.put(&key(1), version(1), value(1));
     assert_eq!(cache.put(&key(2), version(1), value(2)), place, "there is only one");
@@ -246,7 +246,7 @@ fn a_place_that_another_key_or_version_has_taken_finds_nothing() {
 }
 
 #[test]
-fn nothing_is_kept_without_capacity_but_misses_count() {
+fn zero_capacity_cache_counts_misses() {
     let mut cache = Placed::new(0);
     cache.put(&key(1), version(1), value(1));
     assert_eq!(cache.get(&key(1)), None);
@@ -255,7 +255,7 @@ fn nothing_is_kept_without_capacity_but_misses_count() {
 }
 
 #[test]
-fn every_lookup_of_every_thread_is_counted_once() {
+fn concurrent_lookups_are_counted_once() {
     for capacity in [100, 10_000] {
         let cache = Cache::new(capacity);
         // Any thread may have moved a key since: then the place finds nothing, or the key again.

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_or_damaged_note_counts_as_none() {
+    fn incomplete_or_damaged_note_is_ignored() {
         let fresh = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
         let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
         let logs = BTreeMap::from([("a".to_owned(), log(5, "five", 50))]);

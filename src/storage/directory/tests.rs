@@ -1,4 +1,4 @@
-//! Data directories: new, opened again, in use, foreign, contradicted.
+//! Tests for creating, reopening, locking and validating data directories.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +26,9 @@ fn founded(path: &Path) -> Directory {
     directory
 }
 
+/// A second open finds the settings that the directory was created with.
 #[test]
-fn a_missing_or_empty_directory_is_new_and_then_it_is_not() {
+fn missing_or_empty_directory_is_initialized() {
     let root = tempfile::tempdir().unwrap();
     for path in [root.path().to_owned(), root.path().join("missing/deeper")] {
         let (directory, labels) = Directory::open(&path, &FRESH).unwrap();
@@ -46,7 +47,7 @@ fn a_missing_or_empty_directory_is_new_and_then_it_is_not() {
 }
 
 #[test]
-fn its_nodes_are_listed_in_order() {
+fn open_lists_nodes_sorted() {
     let root = tempfile::tempdir().unwrap();
     let directory = founded(root.path());
     for label in ["node2", "node10", "A.b_c-d"] {
@@ -58,7 +59,7 @@ fn its_nodes_are_listed_in_order() {
 }
 
 #[test]
-fn the_format_file_is_pinned() {
+fn format_file_is_pinned() {
     insta::assert_snapshot!(FRESH.to_text(Some(false)), @r"
     kvsim data directory
     format: 2
@@ -77,7 +78,7 @@ fn the_format_file_is_pinned() {
 }
 
 #[test]
-fn a_directory_in_use_names_who_has_it() {
+fn lock_error_reports_holder_pid() {
     let root = tempfile::tempdir().unwrap();
     let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
@@ -89,7 +90,7 @@ fn a_directory_in_use_names_who_has_it() {
 }
 
 #[test]
-fn a_stale_lock_file_is_no_lock() {
+fn stale_lock_file_is_ignored() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("LOCK"), "4294967295 and more than a pid").unwrap();
     let (_directory, _) = Directory::open(root.path(), &FRESH).unwrap();
@@ -98,7 +99,7 @@ fn a_stale_lock_file_is_no_lock() {
 }
 
 #[test]
-fn the_other_kind_of_clock_is_refused() {
+fn clock_kind_mismatch_is_refused() {
     let root = tempfile::tempdir().unwrap();
     drop(founded(root.path()));
     let error = Directory::open(root.path(), &Manifest { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
@@ -108,7 +109,7 @@ fn the_other_kind_of_clock_is_refused() {
 }
 
 #[test]
-fn flags_that_contradict_it_are_refused() {
+fn conflicting_flags_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
     for (copies, vnodes) in [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))] {
@@ -121,19 +122,19 @@ fn flags_that_contradict_it_are_refused() {
     insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 conflicts with DIR, which was created with 128; omit the flag, or choose another --data-dir");
 }
 
-/// A name may hold anything; the text stays one line.
+/// A file name may contain any character. The error stays on one line.
 #[cfg(unix)]
 #[test]
-fn a_strange_name_is_shown_escaped() {
+fn error_escapes_file_name() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("a\nb"), "mine").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a kvsim log file; move it elsewhere, or choose another --data-dir");
 }
 
-/// FILE-1, and nothing is touched.
+/// FILE-1. The directory is left unchanged.
 #[test]
-fn what_does_not_belong_there_is_refused() {
+fn foreign_files_are_refused() {
     for (name, is_dir, with_format) in [
         ("notes.txt", false, true),
         ("notes.txt", false, false),
@@ -160,9 +161,9 @@ fn what_does_not_belong_there_is_refused() {
     }
 }
 
-/// Users are not told to move their data away.
+/// Node logs without a FORMAT file get their own error, which does not tell the user to move the data away.
 #[test]
-fn nodes_without_a_format_are_named_as_such() {
+fn missing_format_file_is_reported() {
     let root = tempfile::tempdir().unwrap();
     for label in ["a", "node1"] {
         fs::create_dir(root.path().join(label)).unwrap();
@@ -175,7 +176,7 @@ fn nodes_without_a_format_are_named_as_such() {
 }
 
 #[test]
-fn a_format_file_is_believed_only_whole() {
+fn damaged_format_file_is_refused() {
     let root = tempfile::tempdir().unwrap();
     drop(founded(root.path()));
     let good = fs::read(root.path().join("FORMAT")).unwrap();
@@ -206,10 +207,10 @@ fn a_format_file_is_believed_only_whole() {
     insta::assert_snapshot!(Directory::open(root.path(), &FRESH).unwrap_err(), @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");
 }
 
-/// Not even the superuser may create files there, so the test means the same to everyone.
+/// Even root cannot create files in `/sys`, so the result is the same for every user.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_directory_without_permission_is_refused() {
+fn permission_denied_is_reported() {
     let path = Path::new("/sys/kvsim-data");
     let error = Directory::open(path, &FRESH).unwrap_err();
     assert_eq!(error.code(), "KV-E122", "{error}");
@@ -219,7 +220,7 @@ fn a_directory_without_permission_is_refused() {
 
 #[cfg(unix)]
 #[test]
-fn a_read_only_directory_is_refused() {
+fn read_only_directory_is_refused() {
     use std::os::unix::fs::PermissionsExt;
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("data");
@@ -255,8 +256,9 @@ fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
     Ok(vec!["node1".to_owned(), "node2".to_owned()])
 }
 
+/// After crashes at any two steps, creation either starts over or is complete.
 #[test]
-fn a_start_that_is_cut_off_twice_begins_anew_or_is_whole() {
+fn creation_is_atomic_across_crashes() {
     let states = crash_states(&MemoryDisk::new(), start, start, 2);
     assert!(states.len() > 20, "{} states", states.len());
     let (mut new, mut whole) = (0, 0);
@@ -282,8 +284,10 @@ fn a_start_that_is_cut_off_twice_begins_anew_or_is_whole() {
     assert!(new > 0 && whole > 0, "{new} new, {whole} whole");
 }
 
+/// Node directories count as leftovers of an interrupted creation only if the temporary FORMAT file is valid. They are
+/// then moved aside. Otherwise the directory is refused.
 #[test]
-fn only_a_whole_format_says_that_nodes_are_the_remains_of_a_start() {
+fn interrupted_creation_needs_valid_temp_format() {
     let text = FRESH.to_text(Some(false));
     for (temporary, is_ours) in [
         (Some(text.clone()), true),
@@ -317,9 +321,9 @@ fn only_a_whole_format_says_that_nodes_are_the_remains_of_a_start() {
     }
 }
 
-/// A directory of format 1 opens, and becomes one of the newest once there is something to say of nodes.
+/// A directory of format 1 opens. It is upgraded when FORMAT first records whether there are nodes.
 #[test]
-fn a_format_that_says_nothing_of_nodes_is_brought_up_to_date() {
+fn format_version_1_is_upgraded() {
     let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
     let file = disk.create(FORMAT).unwrap();
     file.append(FRESH.to_text(None).as_bytes()).unwrap();
@@ -331,9 +335,9 @@ fn a_format_that_says_nothing_of_nodes_is_brought_up_to_date() {
     directory.verify().unwrap();
 }
 
-/// Whatever step it dies at, FORMAT is whole and says the one or the other.
+/// After a crash at any step, FORMAT is valid and holds the old or the new value.
 #[test]
-fn a_format_is_replaced_in_one_step() {
+fn format_update_is_atomic() {
     let start = MemoryDisk::new();
     let (directory, _) = Directory::on_disk(Arc::new(start.clone()), &FRESH).unwrap();
     directory.finish_creation().unwrap();
@@ -352,9 +356,9 @@ fn a_format_is_replaced_in_one_step() {
     assert_eq!(said, BTreeSet::from([Some(false), Some(true)]));
 }
 
-/// After a failure nobody knows which FORMAT is there: the next time it is written again.
+/// After a failed write the contents of FORMAT are unknown, so the next update writes it again.
 #[test]
-fn a_format_that_could_not_be_written_is_tried_again() {
+fn failed_format_write_is_retried() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (directory, _) = Directory::on_disk(Arc::clone(&disk) as Arc<dyn Disk>, &FRESH).unwrap();
     directory.finish_creation().unwrap();
@@ -368,7 +372,7 @@ fn a_format_that_could_not_be_written_is_tried_again() {
 }
 
 #[test]
-fn a_torn_format_without_nodes_is_removed() {
+fn torn_temp_format_is_removed() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join(FORMAT_TMP), "kvsim da").unwrap();
     drop(founded(root.path()));
@@ -379,7 +383,7 @@ fn a_torn_format_without_nodes_is_removed() {
 }
 
 #[test]
-fn node_uids_differ_by_cluster_label_and_number() {
+fn node_uid_depends_on_cluster_label_and_id() {
     let uids = [
         node_uid(1, "node1", NodeId(0)),
         node_uid(2, "node1", NodeId(0)),
@@ -391,7 +395,7 @@ fn node_uids_differ_by_cluster_label_and_number() {
 }
 
 #[test]
-fn the_files_of_a_rewrite_are_foreign_without_its_marker() {
+fn rewrite_files_without_marker_are_foreign() {
     let disk = MemoryDisk::new();
     disk.plant("_UNDO/FORMAT", b"");
     assert!(matches!(DirListing::read(&disk, Path::new("")), Err(StorageError::Foreign { .. })));
@@ -400,7 +404,7 @@ fn the_files_of_a_rewrite_are_foreign_without_its_marker() {
 }
 
 #[test]
-fn undo_restores_only_names_of_its_own() {
+fn undo_refuses_foreign_file_names() {
     for name in ["..+victim", "..+00000000000000000001.wal", "+victim", "node1+..+..+victim", "victim"] {
         let outside = tempfile::tempdir().unwrap();
         let path = outside.path().join("data");
@@ -469,7 +473,7 @@ fn links_and_fifos_are_never_opened() {
 
 #[cfg(unix)]
 #[test]
-fn lock_outlasts_its_file() {
+fn lock_survives_lock_file_replacement() {
     let outside = tempfile::tempdir().unwrap();
     let (path, victim) = (outside.path().join("data"), outside.path().join("victim"));
     fs::write(&victim, "mine").unwrap();
@@ -485,7 +489,7 @@ fn lock_outlasts_its_file() {
 }
 
 #[test]
-fn crash_while_moving_aside_keeps_the_log() {
+fn crash_while_moving_aside_keeps_log() {
     let start = MemoryDisk::new();
     start.plant(FORMAT, FRESH.to_text(Some(true)).as_bytes());
     start.plant("_ASIDE.node1.1/log", b"older");

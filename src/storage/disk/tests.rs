@@ -1,4 +1,4 @@
-//! What every disk does, what the one in memory loses, and how the faulty one fails.
+//! Tests for the `Disk` contract, power loss on `MemoryDisk`, and fault injection by `FaultyDisk`.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +65,7 @@ fn behaves(disk: &dyn Disk) {
 }
 
 #[test]
-fn every_disk_behaves_alike() {
+fn all_disks_meet_contract() {
     let directory = tempfile::tempdir().unwrap();
     behaves(&RealDisk::new(directory.path()).unwrap());
     behaves(&MemoryDisk::new());
@@ -73,7 +73,7 @@ fn every_disk_behaves_alike() {
 }
 
 #[test]
-fn threads_read_a_real_file_while_it_grows() {
+fn real_file_reads_during_appends() {
     let directory = tempfile::tempdir().unwrap();
     let disk = RealDisk::new(directory.path()).unwrap();
     let file = disk.create("a").unwrap();
@@ -101,7 +101,7 @@ fn dump(files: &[(&str, &str)]) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn a_kill_keeps_what_was_written() {
+fn kill_keeps_unsynced_writes() {
     let disk = MemoryDisk::new();
     disk.create("a").unwrap().append(b"one").unwrap();
     let image = disk.after_kill();
@@ -120,8 +120,9 @@ fn a_kill_keeps_what_was_written() {
     assert_eq!(again.after_power_loss().dump(), dump(&[("a", "onetwo!"), ("b", "")]), "what is synced stays one file");
 }
 
+/// Data survives only if both the file and its directory entry were synced.
 #[test]
-fn a_power_loss_keeps_synced_bytes_under_synced_names() {
+fn power_loss_keeps_only_synced_data() {
     let disk = MemoryDisk::new();
     let file = disk.create("a").unwrap();
     file.append(b"one").unwrap();
@@ -138,7 +139,7 @@ fn a_power_loss_keeps_synced_bytes_under_synced_names() {
 }
 
 #[test]
-fn a_power_loss_undoes_renames_and_removals_that_were_not_synced() {
+fn power_loss_undoes_unsynced_rename_and_remove() {
     let disk = MemoryDisk::new();
     for (name, bytes) in [("a", b"one"), ("b", b"two"), ("c", b"six")] {
         let file = disk.create(name).unwrap();
@@ -156,7 +157,7 @@ fn a_power_loss_undoes_renames_and_removals_that_were_not_synced() {
 }
 
 #[test]
-fn a_power_loss_may_keep_some_changes_of_names_and_lose_others() {
+fn power_loss_may_keep_some_directory_changes() {
     let disk = MemoryDisk::new();
     disk.plant("a", b"one");
     disk.create("b").unwrap();
@@ -175,7 +176,7 @@ fn a_power_loss_may_keep_some_changes_of_names_and_lose_others() {
 }
 
 #[test]
-fn a_power_loss_brings_back_what_was_cut_until_the_cut_is_synced() {
+fn power_loss_undoes_unsynced_truncate() {
     let disk = MemoryDisk::new();
     disk.plant("a", b"abcdef");
     let file = disk.open("a").unwrap();
@@ -190,7 +191,7 @@ fn a_power_loss_brings_back_what_was_cut_until_the_cut_is_synced() {
 }
 
 #[test]
-fn a_power_loss_takes_what_is_below_a_lost_directory() {
+fn power_loss_drops_unsynced_directory() {
     let disk = MemoryDisk::new();
     disk.create_dir("node1").unwrap();
     let file = disk.create("node1/a").unwrap();
@@ -213,7 +214,7 @@ fn faulty() -> (MemoryDisk, FaultyDisk, Arc<dyn DiskFile>) {
 }
 
 #[test]
-fn a_full_disk_takes_what_fits() {
+fn full_disk_writes_partially() {
     let (below, disk, file) = faulty();
     disk.set_room(Some(5));
     file.append(b"two").unwrap();
@@ -226,7 +227,7 @@ fn a_full_disk_takes_what_fits() {
 }
 
 #[test]
-fn a_sync_that_failed_lies_from_then_on() {
+fn failed_sync_then_reports_false_success() {
     let (below, disk, file) = faulty();
     disk.fail_syncs(SyncFault::OnceThenLie);
     file.append(b"two").unwrap();
@@ -246,7 +247,7 @@ fn a_sync_that_failed_lies_from_then_on() {
 }
 
 #[test]
-fn reads_fail_as_told() {
+fn injected_read_faults_return_errors() {
     let (_, disk, file) = faulty();
     let mut bytes = [0; 4];
     disk.fail_reads(ReadFault::Error);
@@ -259,9 +260,9 @@ fn reads_fail_as_told() {
     assert_eq!(&bytes, b"one ");
 }
 
-/// One step of each kind, on files that are there: what it leaves when the machine dies in it.
+/// Crashes in each kind of disk operation, and checks the files after each `CrashEffect`.
 #[test]
-fn the_machine_dies_at_the_step_it_should() {
+fn injected_crash_applies_chosen_effect() {
     type Step = fn(&dyn Disk) -> io::Result<()>;
     let steps: [Step; 9] = [
         |disk| disk.create("new").map(|_| ()),
@@ -320,7 +321,7 @@ fn the_machine_dies_at_the_step_it_should() {
 }
 
 #[test]
-fn a_power_loss_cuts_real_files_to_what_was_synced() {
+fn power_loss_truncates_real_files() {
     let directory = tempfile::tempdir().unwrap();
     let real: Arc<dyn Disk> = Arc::new(RealDisk::new(directory.path()).unwrap());
     real.create("before").unwrap().append(b"there").unwrap();
@@ -346,7 +347,7 @@ fn a_power_loss_cuts_real_files_to_what_was_synced() {
 }
 
 #[test]
-fn a_torn_power_loss_leaves_some_of_the_rest() {
+fn torn_power_loss_leaves_partial_tail() {
     let mut outcomes = std::collections::BTreeSet::new();
     for seed in 1..200_u64 {
         let (below, disk, file) = faulty();

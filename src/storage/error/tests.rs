@@ -1,4 +1,5 @@
-//! Every text as users see it. Each is also reached by a real situation in the tests of log, recovery and directory.
+//! Tests for the text and code of storage errors. The tests of log, recovery and directory trigger the errors
+//! themselves.
 
 use super::*;
 
@@ -11,7 +12,7 @@ fn directory() -> String {
 }
 
 #[test]
-fn every_text_is_pinned() {
+fn error_messages_are_pinned() {
     let why = "the record's checksum does not match".to_owned();
     let denied = "Permission denied (os error 13)".to_owned();
     insta::assert_snapshot!(StorageError::Damaged { file: file(), offset: 4_096, why: why.clone() }, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 4096 (the record's checksum does not match); use --recover prefix to keep the intact part and restore the rest from the other replicas");
@@ -37,7 +38,7 @@ fn every_text_is_pinned() {
 }
 
 #[test]
-fn kinds_of_failure_are_told_apart() {
+fn io_error_kinds_map_to_codes() {
     let code = |kind: io::ErrorKind| {
         let error = io::Error::from(kind);
         (StorageError::writing("f", &error).code(), StorageError::reading("f", 0, &error).code())
@@ -50,9 +51,9 @@ fn kinds_of_failure_are_told_apart() {
     assert_eq!(code(io::ErrorKind::Other), ("KV-E121", "KV-E123"));
 }
 
-/// Where nothing is yet, no node can be read-only or have stopped.
+/// No node exists yet during creation, so the message must not say that a node is read-only or has stopped.
 #[test]
-fn what_cannot_be_made_is_told_apart_from_a_node_that_fails() {
+fn creation_errors_have_own_messages() {
     let text = |kind: io::ErrorKind| StorageError::creating("d/LOCK", &io::Error::from(kind)).to_string();
     assert!(text(io::ErrorKind::StorageFull).starts_with("KV-E120 cannot create d/LOCK, the disk is full: "));
     assert!(text(io::ErrorKind::NotFound).starts_with("KV-E122 cannot create d/LOCK ("));

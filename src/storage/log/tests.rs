@@ -15,7 +15,7 @@ mod merging;
 mod threads;
 
 #[test]
-fn what_was_committed_is_replayed_in_order_and_read_back() {
+fn committed_records_replay_in_order() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     let mut places = Vec::new();
@@ -47,7 +47,7 @@ fn what_was_committed_is_replayed_in_order_and_read_back() {
 }
 
 #[test]
-fn reopening_appends_to_the_last_segment() {
+fn reopen_appends_to_last_segment() {
     let disk = written(3, 1 << 20, &[]);
     let (log, ..) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
     let at = log.append(Epoch(4), &body(4)).unwrap();
@@ -56,8 +56,9 @@ fn reopening_appends_to_the_last_segment() {
     assert_eq!(bodies(&open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap().2), all_bodies(4));
 }
 
+/// An append does no I/O. One commit writes and syncs all staged records.
 #[test]
-fn appending_does_no_io_and_one_commit_writes_for_all() {
+fn group_commit_writes_once() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
     let before = faulty.steps();
@@ -73,7 +74,7 @@ fn appending_does_no_io_and_one_commit_writes_for_all() {
 }
 
 #[test]
-fn each_policy_syncs_when_it_says() {
+fn syncs_follow_policy() {
     for policy in POLICIES {
         let disk = MemoryDisk::new();
         let (log, ..) = open(&disk, options(policy, 1 << 20)).unwrap();
@@ -92,8 +93,9 @@ fn each_policy_syncs_when_it_says() {
     }
 }
 
+/// If the clock is set back, a sync is due at once.
 #[test]
-fn the_interval_is_measured_from_the_last_sync_and_survives_a_clock_set_back() {
+fn sync_interval_starts_at_last_sync() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 1 << 20)).unwrap();
     let synced_at = |time: u64| {
@@ -115,7 +117,7 @@ fn the_interval_is_measured_from_the_last_sync_and_survives_a_clock_set_back() {
 }
 
 #[test]
-fn records_carry_what_is_known_synced() {
+fn records_carry_synced_sequence() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
     let synced = |log: &Log, number| {
@@ -130,9 +132,9 @@ fn records_carry_what_is_known_synced() {
     assert_eq!(synced(&log, 5), 4, "opening syncs");
 }
 
-/// Reading writes, and writing is not syncing.
+/// A read writes the staged record to the file but does not sync it.
 #[test]
-fn a_read_does_not_commit_under_always() {
+fn read_does_not_commit_under_sync_always() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Always, 1 << 20)).unwrap();
     let at = log.append(Epoch(1), &body(1)).unwrap();
@@ -145,7 +147,7 @@ fn a_read_does_not_commit_under_always() {
 }
 
 #[test]
-fn a_full_segment_is_synced_before_the_next_opens() {
+fn roll_syncs_full_segment() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Never, 300)).unwrap();
     let mut last = 0;
@@ -159,7 +161,7 @@ fn a_full_segment_is_synced_before_the_next_opens() {
 }
 
 #[test]
-fn a_record_larger_than_a_segment_gets_one_of_its_own() {
+fn large_record_gets_own_segment() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     let large = RecordBody::Topology { encoded: vec![7; 1_000] };
@@ -180,7 +182,7 @@ fn a_record_larger_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn a_record_beyond_the_format_is_refused_and_changes_nothing() {
+fn record_over_size_limit_is_refused() {
     let (log, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
     let refused = log.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
     assert_eq!(refused.unwrap_err().code(), "KV-E131");
@@ -189,7 +191,7 @@ fn a_record_beyond_the_format_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn many_segments_are_read_with_few_open_files() {
+fn open_file_count_is_bounded() {
     let disk = written(300, 100, &[]);
     let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
     assert!(log.segments().len() > 200);
@@ -201,9 +203,9 @@ fn many_segments_are_read_with_few_open_files() {
     assert_eq!(lock(&log.segments).files.len(), 64);
 }
 
-/// A merge renames its output while others read it.
+/// Reads use the handle that wrote the segment, because a merge renames its output while other threads read it.
 #[test]
-fn a_new_segment_is_read_through_the_file_that_wrote_it() {
+fn new_segment_is_readable_after_rename() {
     let disk = written(5, 100, &[]);
     let (log, ..) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
     log.append(Epoch(0), &body(6)).unwrap();
@@ -215,7 +217,7 @@ fn a_new_segment_is_read_through_the_file_that_wrote_it() {
 }
 
 #[test]
-fn reading_damage_names_file_and_offset() {
+fn damaged_read_reports_file_and_offset() {
     let disk = written(5, 1 << 20, &[]);
     let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 1 << 20)).unwrap();
     let name = "node1/00000000000000000001.wal";
@@ -234,7 +236,7 @@ fn reading_damage_names_file_and_offset() {
 }
 
 #[test]
-fn read_error_passes_with_its_cause() {
+fn read_succeeds_after_transient_error() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(written(5, 1 << 20, &[]))));
     let (log, _, replayed) =
         open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
@@ -247,7 +249,7 @@ fn read_error_passes_with_its_cause() {
 }
 
 #[test]
-fn a_full_disk_ends_acknowledgements_but_not_reads() {
+fn full_disk_makes_log_read_only() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
@@ -267,9 +269,9 @@ fn a_full_disk_ends_acknowledgements_but_not_reads() {
     }
 }
 
-/// WAL-6: the second sync would succeed, and prove nothing.
+/// WAL-6: a second sync would succeed although data was lost. The log acknowledges nothing after the failure.
 #[test]
-fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_retried() {
+fn failed_sync_is_never_retried() {
     for policy in POLICIES {
         let below = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
@@ -297,7 +299,7 @@ fn after_a_failed_sync_nothing_is_acknowledged_and_nothing_retried() {
 }
 
 #[test]
-fn a_roll_that_fails_fails_the_log() {
+fn sync_error_during_roll_fails_log() {
     for (fault, code) in [(SyncFault::Always, "KV-E121"), (SyncFault::OnceThenLie, "KV-E121")] {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
@@ -312,7 +314,7 @@ fn a_roll_that_fails_fails_the_log() {
 }
 
 #[test]
-fn a_segment_that_cannot_be_created_fails_the_log() {
+fn segment_creation_error_fails_log() {
     let below = MemoryDisk::new();
     let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
     let (log, ..) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Interval, 200)).unwrap();
@@ -337,7 +339,7 @@ fn refuses_everything(log: &Log, committed: Location, failure: &StorageError) {
 }
 
 #[test]
-fn notes_tell_what_recovery_dropped() {
+fn recovery_note_reports_dropped_data() {
     let mut recovered = LogRecovery { records: 214, last_sequence: 214, ..LogRecovery::default() };
     assert_eq!(recovered.note("node1"), None);
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
@@ -349,20 +351,20 @@ fn notes_tell_what_recovery_dropped() {
 }
 
 #[test]
-fn the_name_of_a_segment_has_digits_only() {
+fn segment_name_allows_only_digits() {
     assert_eq!(FileName::parse("00000000000000000001.wal"), Some(FileName::Segment(1)));
     assert_eq!(FileName::parse("+0000000000000000001.wal"), None);
 }
 
 #[test]
-fn a_segment_is_filled_to_its_last_byte() {
+fn segment_fills_to_exact_size() {
     let bytes = (record::HEADER_BYTES + all_bodies(2).iter().map(record::encoded_len).sum::<usize>()) as u32;
     let segments = |bytes| written(2, bytes, &[]).dump().keys().filter(|name| name.ends_with(".wal")).count();
     assert_eq!([bytes, bytes - 1].map(segments), [1, 2]);
 }
 
 #[test]
-fn a_segment_longer_than_the_read_window_is_replayed() {
+fn segment_larger_than_read_window_replays() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, LogOptions::default()).unwrap();
     let large: Vec<RecordBody> = (0..8).map(|byte| RecordBody::Topology { encoded: vec![byte; 300_000] }).collect();
@@ -373,7 +375,7 @@ fn a_segment_longer_than_the_read_window_is_replayed() {
 }
 
 #[test]
-fn a_scan_notices_a_replaced_header() {
+fn scan_detects_replaced_header() {
     let disk = written(3, 1 << 20, &[]);
     let (log, ..) = open(&disk, LogOptions::default()).unwrap();
     let (name, bytes) = disk.dump().pop_first().unwrap();
@@ -383,15 +385,16 @@ fn a_scan_notices_a_replaced_header() {
 }
 
 #[test]
-fn a_removal_that_is_cut_off_twice_leaves_the_whole_log_or_none() {
+fn log_removal_is_atomic_across_crashes() {
     let (start, remove) = (durable(&written(2, 100, &[])), |disk: Arc<FaultyDisk>| Log::remove(&*disk, "node1"));
     for (context, image) in crash_states(&start, remove, remove, 2) {
         assert!(image.dump() == start.dump() || !Log::exists(&image, "node1").unwrap(), "{context}");
     }
 }
 
+/// Another thread may have committed the position while this one waited for the writer lock.
 #[test]
-fn a_commit_that_another_thread_has_done_meanwhile_writes_nothing() {
+fn redundant_commit_writes_nothing() {
     let (log, ..) = open(&MemoryDisk::new(), LogOptions::default()).unwrap();
     let first = log.append(Epoch(1), &body(1)).unwrap();
     log.commit(first.into()).unwrap();

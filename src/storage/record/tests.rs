@@ -1,4 +1,4 @@
-//! The format, byte for byte, and what is made of bytes that are not in it.
+//! Tests for the exact bytes of the record format, and for decoding invalid input.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -33,7 +33,7 @@ fn shown(body: &RecordBody) -> String {
 
 /// A change here is a change of the format: raise `FORMAT_VERSION`.
 #[test]
-fn the_bytes_of_every_type_are_pinned() {
+fn record_encoding_is_pinned() {
     insta::assert_snapshot!(shown(&entry_body(Some(b"red"), None)), @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000105006170706c65726564");
     insta::assert_snapshot!(shown(&entry_body(Some(b""), Some(Time(77)))), @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a000000034d0000000000000005006170706c65");
     insta::assert_snapshot!(shown(&entry_body(None, None)), @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000005006170706c65");
@@ -49,7 +49,7 @@ fn the_bytes_of_every_type_are_pinned() {
 }
 
 #[test]
-fn the_bytes_of_a_header_and_the_hashes_are_pinned() {
+fn header_encoding_and_hashes_are_pinned() {
     let header = SegmentHeader {
         uid: 0x1122_3344_5566_7788,
         first_sequence: 101,
@@ -71,7 +71,7 @@ fn the_bytes_of_a_header_and_the_hashes_are_pinned() {
 }
 
 #[test]
-fn a_header_is_exactly_what_was_written() {
+fn truncated_or_flipped_header_is_rejected() {
     for merged_upto in [None, Some(101), Some(u64::MAX / 2)] {
         let header = SegmentHeader { uid: 7, first_sequence: 101, epoch: Epoch(5), previous_last: 100, merged_upto };
         let bytes = header.encode();
@@ -94,7 +94,7 @@ fn a_header_is_exactly_what_was_written() {
 }
 
 #[test]
-fn a_header_that_contradicts_itself_is_damaged() {
+fn inconsistent_header_is_rejected() {
     let header = SegmentHeader { uid: 7, first_sequence: 101, epoch: Epoch(5), previous_last: 100, merged_upto: None };
     for wrong in [
         SegmentHeader { previous_last: 99, ..header },
@@ -107,7 +107,7 @@ fn a_header_that_contradicts_itself_is_damaged() {
 }
 
 #[test]
-fn a_record_of_an_unknown_kind_is_not_plausible() {
+fn unknown_record_kind_is_implausible() {
     let mut bytes = Vec::new();
     encode(&mut bytes, seed(7, 100), 101, 99, Epoch(5), &entry_body(None, None));
     let header = RecordHeader::read(&bytes).unwrap();
@@ -116,7 +116,7 @@ fn a_record_of_an_unknown_kind_is_not_plausible() {
 }
 
 #[test]
-fn a_record_cut_or_flipped_anywhere_is_none() {
+fn truncated_or_flipped_record_is_rejected() {
     let mut bytes = Vec::new();
     encode(&mut bytes, 3, 101, 99, Epoch(5), &entry_body(Some(b"red"), Some(Time(1))));
     for cut in 0..bytes.len() {
@@ -131,7 +131,7 @@ fn a_record_cut_or_flipped_anywhere_is_none() {
 }
 
 #[test]
-fn a_length_is_checked_before_it_is_believed() {
+fn invalid_length_is_rejected() {
     let mut bytes = Vec::new();
     encode(&mut bytes, 3, 101, 99, Epoch(5), &RecordBody::Clock { time: Time(6) });
     for length in [0, 36, MAX_RECORD_BYTES as u32 + 1, u32::MAX] {
@@ -143,7 +143,7 @@ fn a_length_is_checked_before_it_is_believed() {
 }
 
 #[test]
-fn the_largest_value_fits() {
+fn largest_value_round_trips() {
     let key = Key::new(vec![1; Key::MAX_LEN]).unwrap();
     let entry = Entry { value: Some(vec![2; MAX_VALUE_CAP].into()), version: version(), expires: Some(Time(3)) };
     let body = RecordBody::Version { key, entry };
@@ -156,7 +156,7 @@ fn the_largest_value_fits() {
 
 /// The hot path: a buffer with room is filled in place.
 #[test]
-fn encoding_allocates_nothing_where_there_is_room() {
+fn encode_reuses_buffer() {
     let mut buffer = Vec::with_capacity(10_000);
     let before = buffer.as_ptr();
     for sequence in 1..50 {
@@ -165,9 +165,9 @@ fn encoding_allocates_nothing_where_there_is_room() {
     assert_eq!((buffer.as_ptr(), buffer.capacity()), (before, 10_000));
 }
 
-/// Bodies that a right checksum covers and that still make no sense.
+/// Each body has a valid checksum.
 #[test]
-fn nonsense_under_a_right_checksum_is_refused() {
+fn invalid_body_is_rejected() {
     let mut record = Vec::new();
     encode(&mut record, 3, 101, 99, Epoch(5), &RecordBody::Recovering { recovering: true });
     let mut decoded = |kind: u8, body: &[u8]| {
@@ -210,7 +210,7 @@ fn nonsense_under_a_right_checksum_is_refused() {
 }
 
 #[test]
-fn a_header_leaves_room_for_more_sequence_numbers() {
+fn header_with_max_sequence_is_rejected() {
     let header = SegmentHeader {
         uid: 1,
         first_sequence: u64::MAX,
@@ -256,7 +256,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(512) })]
 
     #[test]
-    fn what_is_encoded_is_decoded(
+    fn records_round_trip(
         records in vec((any_body(), any::<(u64, u64, u64)>()), 1..5),
         seed in any::<u64>(),
         tail in vec(any::<u8>(), 0..40),
@@ -278,14 +278,15 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_decoded_without_panic(bytes in vec(any::<u8>(), 0..200), seed in any::<u64>()) {
+    fn random_bytes_are_rejected(bytes in vec(any::<u8>(), 0..200), seed in any::<u64>()) {
         prop_assert!(decode(&bytes, seed).is_err());
         prop_assert!(SegmentHeader::decode(&bytes).is_err());
     }
 
-    /// As above, past the checksum: the body decoder sees every kind of rubbish.
+    /// The checksum is valid, so the random bytes reach the body decoder. A body that decodes must encode to the same
+    /// bytes.
     #[test]
-    fn any_sealed_bytes_are_decoded_without_panic(kind in 0..11_u8, body in vec(any::<u8>(), 0..200)) {
+    fn checksummed_random_body_never_panics(kind in 0..11_u8, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = Vec::new();
         encode(&mut bytes, 3, 1, 0, Epoch(0), &RecordBody::Topology { encoded: body });
         bytes[FRAME_BYTES - 1] = kind;

@@ -1,4 +1,4 @@
-//! Recovery from every cut, every flipped bit, every step of its own dying, and everything it must refuse.
+//! Tests for recovery from truncation, bit flips and crashes during recovery, and for logs that recovery must refuse.
 
 use std::sync::Arc;
 
@@ -66,10 +66,10 @@ fn expected(good: u64, behind: impl IntoIterator<Item = u64>) -> Result<u64, &'s
     if behind.into_iter().any(|synced| synced > good) { Err("KV-E101") } else { Ok(good) }
 }
 
-/// WAL-1: a log cut anywhere recovers to the records before the cut. The last record synced says so only in records
-/// behind it, which the cut took too: a short log looks like one that was never longer.
+/// WAL-1: a log truncated at any byte recovers the records before that byte. Only later records show that a record was
+/// synced, so a truncated log looks like one that was never longer.
 #[test]
-fn a_log_cut_at_any_byte_keeps_the_records_before_the_cut() {
+fn truncated_log_keeps_complete_records() {
     let disk = written(40, 1 << 20, &[12, 30]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let bytes = &disk.dump()[&name];
@@ -96,7 +96,7 @@ fn a_log_cut_at_any_byte_keeps_the_records_before_the_cut() {
 }
 
 #[test]
-fn a_closed_segment_cut_at_any_byte_is_refused() {
+fn truncated_closed_segment_is_refused() {
     let disk = written(40, 400, &[]);
     for number in 0..3 {
         let name = segment(&disk, number);
@@ -110,9 +110,10 @@ fn a_closed_segment_cut_at_any_byte_is_refused() {
     }
 }
 
-/// WAL-5, bit by bit.
+/// WAL-5 for every bit. The log is refused if the bit is in the header, or if a later record shows that the damaged
+/// record was synced.
 #[test]
-fn a_flipped_bit_is_refused_or_cut_as_the_records_behind_it_say() {
+fn bit_flip_is_truncated_unless_synced() {
     for syncs in [&[][..], &[5, 9], &[3, 6, 12]] {
         let disk = written(12, 1 << 20, syncs);
         let (name, ends) = (segment(&disk, 0), ends(&disk));
@@ -143,7 +144,7 @@ fn a_flipped_bit_is_refused_or_cut_as_the_records_behind_it_say() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_closed_segment_is_refused() {
+fn bit_flip_in_closed_segment_is_refused() {
     let disk = written(20, 400, &[]);
     let name = segment(&disk, 0);
     let bytes = disk.dump()[&name].clone();
@@ -154,9 +155,10 @@ fn a_flipped_bit_in_a_closed_segment_is_refused() {
     }
 }
 
-/// WAL-5 for holes of every place and length, zeros or nothing left of them.
+/// WAL-5 for holes of every position and length. Zeroed records are truncated unless a later record shows that they
+/// were synced. A log with records removed from its middle is always refused.
 #[test]
-fn a_hole_is_cut_only_if_nothing_behind_declares_it_synced() {
+fn hole_is_truncated_unless_synced() {
     let disk = written(14, 1 << 20, &[4, 9]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let bytes = disk.dump()[&name].clone();
@@ -183,9 +185,9 @@ fn a_hole_is_cut_only_if_nothing_behind_declares_it_synced() {
     }
 }
 
-/// WAL-2: whatever a crash leaves, recovery from it can itself die at any step, in any way, again and again.
+/// WAL-2: recovery itself may crash at any step, repeatedly.
 #[test]
-fn recovery_can_die_at_any_step() {
+fn recovery_survives_repeated_crashes() {
     let torn = {
         let disk = written(30, 400, &[]);
         let name = last_segment(&disk);
@@ -209,9 +211,9 @@ fn recovery_can_die_at_any_step() {
     }
 }
 
-/// A read error is no end of the log.
+/// A read error must not be mistaken for the end of the log.
 #[test]
-fn what_cannot_be_read_is_refused_and_kept() {
+fn read_error_fails_open_without_changes() {
     let disk = written(20, 400, &[]);
     let last = last_segment(&disk);
     let bytes = disk.dump()[&last].clone();
@@ -239,7 +241,7 @@ fn what_cannot_be_read_is_refused_and_kept() {
 }
 
 #[test]
-fn a_long_log_is_read_through_a_small_window() {
+fn large_records_replay_across_read_windows() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, one_segment()).unwrap();
     let large = |number: u64| record::RecordBody::Topology { encoded: vec![number as u8; 700_000 + number as usize] };

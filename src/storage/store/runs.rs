@@ -133,8 +133,9 @@ mod tests {
         }
     }
 
+    /// A run qualifies only if at least half of it is garbage.
     #[test]
-    fn the_run_with_the_most_garbage_is_chosen_if_half_of_it_is() {
+    fn chooses_run_with_most_garbage() {
         let run = |closed| run(closed, false);
         // The open segment is never in it, nor the youngest of the closed ones, whatever they waste.
         assert_eq!(run(&[(1_000, 501, 0), (1_000, 0, 0)]), None);
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn clutter_is_cleared_away_from_the_oldest_segment_on() {
+    fn cluttered_log_merges_oldest_garbage_first() {
         let run = |closed| run(closed, true);
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 900, 0), (1_000, 900, 100)]), Some(vec![1]));
         assert_eq!(run(&[(1_000, 1_000, 0), (1_000, 1_000, 0), (1_000, 900, 100)]), Some(vec![2]));
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_segment_is_closed_for_its_clutter_or_when_it_outgrows_what_lives() {
+    fn cluttered_or_wasteful_open_segment_closes() {
         let choose = |payload, kept, droppable, is_cluttered| {
             let open = SegmentUsage { payload, kept, droppable, ..SegmentUsage::default() };
             choose(&[open], 1_000, is_cluttered)

@@ -1,4 +1,4 @@
-//! The store on disks in memory with tiny segments, so that rolls, merges and crashes are everyday.
+//! Tests the store on in-memory disks. Segments are tiny, so rolls and merges are frequent.
 
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};

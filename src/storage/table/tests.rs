@@ -175,7 +175,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_table_is_the_naive_one(
+    fn table_matches_model(
         shards in prop::sample::select(vec![1_usize, 2, 16]),
         actions in prop::collection::vec(action(), 0..150),
         ranges in ranges(),
@@ -243,8 +243,9 @@ proptest! {
         prop_assert_eq!(more, wanted.len() > limit);
     }
 
+    /// The floor of a token is the highest version raised since its range was last forgotten.
     #[test]
-    fn floors_are_the_highest_raised_since_forgotten(
+    fn floors_match_model(
         changes in prop::collection::vec((range(), prop::option::of(1_u64..5)), 0..20),
         probes in prop::collection::vec(token(), 1..20),
         within in range(),
@@ -278,7 +279,7 @@ proptest! {
 }
 
 #[test]
-fn shards_partition_the_tokens() {
+fn shards_partition_token_space() {
     for shards in [1, 2, 1_024] {
         let table = Table::new(shards);
         let parts: Vec<_> = table.parts(TokenRange::ALL).collect();
@@ -296,7 +297,7 @@ fn shards_partition_the_tokens() {
 }
 
 #[test]
-fn a_digest_tells_key_and_version_apart() {
+fn digest_depends_on_key_and_version() {
     let mut digests: Vec<u64> = Vec::new();
     for number in 0..20 {
         for time in 0..20 {

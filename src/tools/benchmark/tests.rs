@@ -68,7 +68,7 @@ fn slow_loading_reports_fewer_keys() {
 }
 
 #[test]
-fn a_workload_is_typed_as_it_is_called() {
+fn workload_names_parse() {
     for workload in settings().workloads {
         let line = Line::try_parse_from(["benchmark", workload.name()]).ok().unwrap();
         assert_eq!(line.flags.workloads, [workload]);
@@ -76,7 +76,7 @@ fn a_workload_is_typed_as_it_is_called() {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused() {
+fn contradictory_settings_are_rejected() {
     use crate::types::Level;
     assert_eq!(settings().validate(), Ok(()));
     assert!(Settings { nodes: 0, ..settings() }.validate().is_err());
@@ -86,7 +86,7 @@ fn settings_that_contradict_each_other_are_refused() {
 }
 
 #[test]
-fn a_run_that_is_stopped_leaves_nothing_behind() {
+fn stopped_run_removes_its_directory() {
     let folder = tempfile::tempdir().unwrap();
     let settings =
         Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[Workload::Write, Workload::Read]) };
@@ -107,7 +107,7 @@ fn a_run_that_is_stopped_leaves_nothing_behind() {
 }
 
 #[test]
-fn every_workload_stops_at_once() {
+fn every_workload_honors_stop_flag() {
     for workload in settings().workloads {
         let folder = tempfile::tempdir().unwrap();
         let settings = Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[workload]) };
@@ -118,7 +118,7 @@ fn every_workload_stops_at_once() {
 }
 
 #[test]
-fn a_run_in_memory_makes_no_directory() {
+fn in_memory_run_needs_no_directory() {
     let missing = Path::new("/there/is/no/such/place");
     let (ok, object, _) = run_quietly(&in_folder(missing, &[Workload::Simulated]), &AtomicBool::new(false));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
@@ -135,7 +135,7 @@ fn a_run_in_memory_makes_no_directory() {
 }
 
 #[test]
-fn short_values_one_copy_and_every_policy_are_measured_too() {
+fn workloads_run_with_edge_case_settings() {
     use crate::storage::log::SyncPolicy;
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;

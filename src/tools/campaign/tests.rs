@@ -29,7 +29,7 @@ fn summary(settings: &CampaignConfig) -> (CampaignStatus, serde_json::Value, Str
 }
 
 #[test]
-fn a_seed_has_one_plan() {
+fn seed_determines_plan() {
     let draw = |seed| SeedPlan::draw(seed, Profile::Default, None, 300);
     assert_eq!(format!("{:?}", draw(7)), format!("{:?}", draw(7)));
     assert_ne!(draw(7).steps, draw(8).steps);
@@ -37,8 +37,9 @@ fn a_seed_has_one_plan() {
     assert_eq!(SeedPlan::draw(7, Profile::Default, Some(9), 300).config.nodes, 9);
 }
 
+/// Each seed uses only a subset of its profile's faults.
 #[test]
-fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
+fn profile_selects_faults() {
     let names = |profile, seeds: std::ops::Range<u64>| {
         let plans = seeds.map(|seed| SeedPlan::draw(seed, profile, None, 400));
         let steps = plans.flat_map(|plan| plan.steps);
@@ -52,9 +53,9 @@ fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
     assert!(names(Profile::Skew, 1..50).contains("skew"));
 }
 
-/// The seeds of each profile, in full: the clusters are judged at every event, and are where it is dangerous.
+/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe except the stale leader.
 #[test]
-fn nothing_is_found_under_any_profile() {
+fn all_profiles_run_clean() {
     let mut shares = String::new();
     let mut met = std::collections::BTreeSet::new();
     for profile in PROFILES {
@@ -84,9 +85,9 @@ fn nothing_is_found_under_any_profile() {
     assert_eq!(unmet, [""; 0]);
 }
 
-/// DET-1, also for a campaign: how many threads play it, and in which order they end, changes nothing.
+/// DET-1: the hash depends on the seeds, not on the number of threads or the order in which they finish.
 #[test]
-fn the_hash_of_a_campaign_is_that_of_its_seeds() {
+fn campaign_hash_ignores_thread_count() {
     let hash = |seeds, threads| {
         let (_, summary, _) = summary(&settings(seeds, Profile::Default, 60, threads));
         summary["campaign_hash"].as_str().unwrap().to_owned()
@@ -125,9 +126,9 @@ fn cleared_copy_may_be_dropped() {
     assert_seed_is_clean(8_017_936, Profile::Default);
 }
 
-/// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
+/// DET-1 across machines and versions: any engine change that alters a run changes these hashes.
 #[test]
-fn ten_seeds_have_the_hashes_they_ever_had() {
+fn seed_hashes_are_pinned() {
     let hashes: Vec<String> = (1..=10)
         .map(|seed| {
             let profile = PROFILES[seed as usize % PROFILES.len()];
@@ -151,7 +152,7 @@ const PINNED: [&str; 10] = [
 ];
 
 #[test]
-fn a_campaign_below_its_floor_has_failed() {
+fn campaign_below_floor_fails() {
     let flags = CampaignFlags {
         seeds: None,
         gate: Some(CoverageGate::Ci),
@@ -167,7 +168,7 @@ fn a_campaign_below_its_floor_has_failed() {
 }
 
 #[test]
-fn a_campaign_that_is_stopped_says_how_far_it_came() {
+fn stopped_campaign_reports_progress() {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
     let settings = settings((1, 1_000_000), Profile::Default, 60, 2);
     let ending = run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut results, &mut asides).unwrap();
@@ -181,7 +182,7 @@ fn a_campaign_that_is_stopped_says_how_far_it_came() {
 
 /// Nothing comes after the last number there is.
 #[test]
-fn the_last_seed_is_played_like_any_other() {
+fn max_seed_does_not_overflow() {
     for threads in [1, 3] {
         let (ending, summary, _) = summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
         assert_eq!((ending, &summary["seeds"]), (CampaignStatus::Clean, &1.into()));
@@ -203,17 +204,17 @@ fn the_last_seed_is_played_like_any_other() {
 }
 
 #[test]
-fn a_cluster_that_cannot_be_is_a_violation() {
+fn invalid_config_is_violation() {
     let mut plan = SeedPlan::draw(1, Profile::Network, None, 10);
     plan.config.copies = 0;
     let outcome = seed_run::play(&plan);
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
 
-/// Outside the contract, and told: who is to vote after a ring change forgets what it promised while it becomes a voter. At
-/// any other moment of the change another votes in its place, or it does when it is started alone.
+/// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
+/// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
-fn a_ring_change_that_waits_for_ever_is_no_violation() {
+fn stranded_ring_change_is_not_violation() {
     let stranded = |nodes| {
         let played = (0..40).map(|moment| {
             let steps = vec![
@@ -238,7 +239,7 @@ fn a_ring_change_that_waits_for_ever_is_no_violation() {
 }
 
 #[test]
-fn a_failing_seed_is_told_as_a_story() {
+fn failure_report_matches_snapshot() {
     let plan = SeedPlan::draw(5, Profile::Network, Some(3), 30);
     let ask = |wish| {
         PlanStep::Request(plan::PlanRequest { key: "quorum1".to_owned(), level: Level::Quorum, via: None, op: wish })
@@ -292,7 +293,7 @@ fn a_failing_seed_is_told_as_a_story() {
 }
 
 #[test]
-fn a_violation_names_its_key() {
+fn violation_names_its_key() {
     let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
     let key = |what: &str| {
         let violation = seed_run::Violation { what: what.to_owned(), at: Time(0), steps: 0 };

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_uuid_is_a_boot() {
+    fn parse_accepts_only_nonzero_uuids() {
         assert_eq!(parse("00000000-0000-0000-0000-00000000012c\n"), Some(300));
         for other in ["", "\n", "12c", "00000000-0000-0000-0000-000000000000", "zz000000-0000-0000-0000-00000000012c"] {
             assert_eq!(parse(other), None, "{other}");
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn a_boot_has_one_number() {
+    fn boot_id_is_stable() {
         assert!(!cfg!(target_os = "linux") || id() == id());
         assert_ne!(unique(), unique());
     }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn what_could_deceive_is_escaped() {
+fn unsafe_characters_are_escaped() {
     assert_eq!(escaped(b"plain text, \xc3\xa4\xc3\xb6"), "plain text, äö");
     assert_eq!(escaped(b"\x1b[2J\x07\x7f"), "\\x1b[2J\\x07\\x7f");
     assert_eq!(escaped(b"a\nb\tc\rd"), "a\\nb\\tc\\rd");
@@ -16,7 +16,7 @@ fn what_could_deceive_is_escaped() {
 }
 
 #[test]
-fn words_are_quoted_where_they_must_be() {
+fn words_are_quoted_when_needed() {
     assert_eq!(word(b"city:1796236"), "city:1796236");
     assert_eq!(word(b"a b"), "\"a b\"");
     assert_eq!(word(b""), "\"\"");
@@ -28,14 +28,14 @@ fn words_are_quoted_where_they_must_be() {
 }
 
 #[test]
-fn long_words_are_cut() {
+fn long_words_are_truncated() {
     assert_eq!(abbreviated(&[b'a'; 64]), "a".repeat(64));
     assert_eq!(abbreviated(&[b'a'; 65]), "a".repeat(64) + "…");
     assert_eq!(abbreviated(&vec![0xff; 100 << 20]).chars().count(), 65);
 }
 
 #[test]
-fn json_stays_the_same_json() {
+fn escaped_json_round_trips() {
     let text = "\u{7f}\u{9b}\u{202e}\u{e0001}ä";
     let escaped = json(&serde_json::to_string(text).unwrap());
     assert_eq!(escaped, "\"\\u007f\\u009b\\u202e\\udb40\\udc01ä\"");
@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_unsafe_passes(bytes in proptest::collection::vec(any::<u8>(), 0..100), text in "\\PC{0,5}.{0,30}") {
+    fn escaping_is_safe_and_idempotent(bytes in proptest::collection::vec(any::<u8>(), 0..100), text in "\\PC{0,5}.{0,30}") {
         for text in [escaped(&bytes), word(&bytes), abbreviated(&bytes), escaped(text.as_bytes())] {
             prop_assert!(!text.chars().any(is_unsafe));
             prop_assert_eq!(escaped(text.as_bytes()), text, "escaping again changes nothing");

@@ -5,13 +5,13 @@ use proptest::prelude::*;
 use super::*;
 
 #[test]
-fn a_short_key_takes_no_more_than_a_pointer_to_a_long_one() {
+fn inline_key_adds_no_size() {
     assert_eq!(size_of::<KeyBytes>(), 24);
     assert_eq!(size_of::<Option<Key>>(), size_of::<Key>());
 }
 
 #[test]
-fn the_forms_meet_at_the_longest_short_key() {
+fn keys_up_to_short_len_are_inline() {
     for length in [1, SHORT_LEN - 1, SHORT_LEN, SHORT_LEN + 1, Key::MAX_LEN] {
         let bytes = vec![0; length];
         let key = Key::new(&bytes).unwrap();
@@ -25,9 +25,9 @@ fn the_forms_meet_at_the_longest_short_key() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Zeros at the end are part of a key, though a short one has more of them behind its end.
+    /// Trailing zeros are part of a key. They must not be confused with the zero padding of a short key.
     #[test]
-    fn keys_compare_as_their_token_and_bytes(
+    fn keys_order_by_token_then_bytes(
         one in prop::collection::vec(0..2u8, 1..30),
         other in prop::collection::vec(0..2u8, 1..30),
     ) {

@@ -2,7 +2,7 @@ use super::*;
 
 /// The published reference outputs: a generator that drifts from them would change every golden run.
 #[test]
-fn the_generators_are_the_published_ones() {
+fn generators_match_reference_vectors() {
     let mut xoshiro = Rng { state: [1, 2, 3, 4] };
     let outputs: [u64; 10] = std::array::from_fn(|_| xoshiro.next_u64());
     assert_eq!(
@@ -29,7 +29,7 @@ fn the_generators_are_the_published_ones() {
 }
 
 #[test]
-fn a_stream_depends_on_its_seed_and_purpose_only() {
+fn stream_depends_on_seed_and_purpose() {
     let draw = |seed, purpose| RngStreams::new(seed).stream(purpose).next_u64();
     assert_eq!(draw(1, "network"), draw(1, "network"));
     assert_ne!(draw(1, "network"), draw(1, "disk"));
@@ -37,7 +37,7 @@ fn a_stream_depends_on_its_seed_and_purpose_only() {
 }
 
 #[test]
-fn numbers_stay_in_their_interval_and_reach_all_of_it() {
+fn draws_are_uniform_and_in_range() {
     let mut rng = Rng::from_seed(7);
     let mut seen = [0u32; 6];
     for _ in 0..6_000 {

@@ -25,7 +25,7 @@ fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
 }
 
 #[test]
-fn a_value_that_nobody_wrote_is_noticed_when_it_is_read() {
+fn read_of_unwritten_value_is_detected() {
     let mut acks = AckHistory::default();
     acks.on_write(&key("a"), &entry(1, Some("1")));
     acks.on_write(&key("a"), &entry(2, Some("2")));
@@ -45,7 +45,7 @@ fn a_value_that_nobody_wrote_is_noticed_when_it_is_read() {
 }
 
 #[test]
-fn the_newest_acknowledgement_counts() {
+fn newest_ack_determines_copies_due() {
     let mut acks = AckHistory::default();
     let newer = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
     acks.acknowledged(&key("a"), newer);
@@ -71,7 +71,7 @@ fn the_newest_acknowledgement_counts() {
 }
 
 #[test]
-fn what_went_with_a_node_is_named_once() {
+fn destroyed_keys_are_reported_once() {
     let mut acks = AckHistory::default();
     for (name, value) in [("kept", Some("1")), ("older", Some("2")), ("gone", Some("3")), ("deleted", None)] {
         acks.acknowledged(&key(name), AckedWrite::new(&entry(5, value), nodes(&[1]), nodes(&[1])));
@@ -91,7 +91,7 @@ fn what_went_with_a_node_is_named_once() {
 }
 
 #[test]
-fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
+fn write_is_destroyed_with_last_confirmed_copy() {
     let mut acks = AckHistory::default();
     let version = |time| entry(time, None).version;
     let known = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
@@ -124,9 +124,9 @@ fn loss_of_only_replica_destroys_write() {
     assert!(acks.is_destroyed(&key("a"), &write));
 }
 
-/// Replicas that the key has gained or lost since do not change what a power loss took.
+/// Later changes to a key's replicas do not change the effect of a power loss.
 #[test]
-fn a_majority_is_one_of_the_ring_at_the_loss() {
+fn majority_loss_uses_quorum_at_loss() {
     let version = |time| entry(time, None).version;
     let has_lost = |losses: &[UnsyncedLoss], confirmed: &[u32], wanted| {
         let mut acks = AckHistory::default();
@@ -146,7 +146,7 @@ fn a_majority_is_one_of_the_ring_at_the_loss() {
 }
 
 #[test]
-fn who_was_to_gain_a_key_has_it_no_more_when_the_change_is_called_off() {
+fn abort_removes_pending_replica_confirmation() {
     let mut acks = AckHistory::default();
     let version = entry(5, None).version;
     acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])));
@@ -160,9 +160,9 @@ fn who_was_to_gain_a_key_has_it_no_more_when_the_change_is_called_off() {
     assert!(is_destroyed(&acks));
 }
 
-/// Of two deletions the newer one fails: the other may still take effect.
+/// The newer of two deletes fails. The older one may still take effect.
 #[test]
-fn a_deletion_that_failed_does_not_answer_for_another() {
+fn failed_delete_does_not_cancel_other_delete() {
     let mut acks = AckHistory::default();
     let (older, newer) = (entry(7, None), entry(8, None));
     acks.on_write(&key("a"), &older);
@@ -175,9 +175,9 @@ fn a_deletion_that_failed_does_not_answer_for_another() {
     assert!(!may_be_gone(&acks));
 }
 
-/// Who has lost a key, and gains it again, has it from one who need not have had the newest version.
+/// A node that drops a key and gains it again may copy it from a replica that lacks the newest version.
 #[test]
-fn who_has_dropped_a_key_is_not_counted_on() {
+fn former_replica_loses_its_confirmation() {
     let mut acks = AckHistory::default();
     acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])));
     let due = |acks: &AckHistory| {

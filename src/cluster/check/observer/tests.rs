@@ -55,7 +55,7 @@ fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
 }
 
 #[test]
-fn a_quiet_cluster_is_checked_and_sound() {
+fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
     let watch = cluster.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
@@ -63,7 +63,7 @@ fn a_quiet_cluster_is_checked_and_sound() {
 }
 
 #[test]
-fn a_vote_that_no_disk_holds() {
+fn detects_unpersisted_vote() {
     let mut cluster = cluster();
     sent(&mut cluster, A, ElectionMessage::VoteAnswer { term: 99, granted: true });
     assert_eq!(caught(&cluster), ["ELECT-1"]);
@@ -72,7 +72,7 @@ fn a_vote_that_no_disk_holds() {
 }
 
 #[test]
-fn a_topology_that_no_disk_has_accepted() {
+fn detects_unpersisted_acceptance() {
     let mut cluster = cluster();
     let newest = crate::protocol::election::TopologyOrder { term: 99, epoch: Epoch(99) };
     sent(&mut cluster, A, ElectionMessage::Progress { term: 99, newest });
@@ -80,7 +80,7 @@ fn a_topology_that_no_disk_has_accepted() {
 }
 
 #[test]
-fn two_leaders_and_one_of_a_minority() {
+fn detects_double_and_minority_leaders() {
     let mut cluster = cluster();
     for leader in [A, B] {
         sent(&mut cluster, leader, ElectionMessage::Heartbeat { term: 99, committed: None });
@@ -91,7 +91,7 @@ fn two_leaders_and_one_of_a_minority() {
 }
 
 #[test]
-fn a_stale_message_that_changes_something() {
+fn detects_state_change_by_stale_message() {
     let mut cluster = cluster();
     let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
     let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
@@ -106,7 +106,7 @@ fn a_stale_message_that_changes_something() {
 }
 
 #[test]
-fn damaged_gossip_that_is_not_dropped() {
+fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
     let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
@@ -129,7 +129,7 @@ fn damaged_gossip_that_is_not_dropped() {
 }
 
 #[test]
-fn beliefs_that_nothing_bears_out() {
+fn detects_unfounded_membership_beliefs() {
     let mut cluster = cluster();
     let believed = |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
     believe(&mut cluster, &[believed(99, false)]);
@@ -142,7 +142,7 @@ fn beliefs_that_nothing_bears_out() {
 }
 
 #[test]
-fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
+fn detects_unnoticed_node_death() {
     let mut cluster = cluster();
     assert!(!cluster.electing().is_empty(), "it is calm");
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
@@ -155,7 +155,7 @@ fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
 }
 
 #[test]
-fn who_is_out_of_the_ring_is_told_of_no_deaths() {
+fn non_member_need_not_detect_deaths() {
     let mut cluster = cluster();
     cluster.kill("b").unwrap();
     cluster.advance(Time(30_000_000));
@@ -167,7 +167,7 @@ fn who_is_out_of_the_ring_is_told_of_no_deaths() {
 }
 
 #[test]
-fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
+fn drop_requires_confirmed_or_lost_copies() {
     let mut cluster = cluster();
     let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
     let keys =
@@ -190,7 +190,7 @@ fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
 }
 
 #[test]
-fn a_copying_that_left_something_behind() {
+fn detects_incomplete_copy_stage() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
     while cluster.ring_change().is_some_and(|(stage, _)| stage != "copying") {
@@ -205,7 +205,7 @@ fn a_copying_that_left_something_behind() {
 }
 
 #[test]
-fn who_dies_with_its_copies_on_its_disk_has_them() {
+fn crashed_joiner_copies_count_if_durable() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
@@ -228,7 +228,7 @@ fn who_dies_with_its_copies_on_its_disk_has_them() {
 }
 
 #[test]
-fn topologies_that_do_not_follow() {
+fn detects_invalid_topology_sequence() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
@@ -244,7 +244,7 @@ fn topologies_that_do_not_follow() {
 }
 
 #[test]
-fn a_write_that_is_acknowledged_and_nowhere() {
+fn detects_acknowledged_write_without_copies() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
     while cluster.topology.stage().is_none() {
@@ -262,7 +262,7 @@ fn a_write_that_is_acknowledged_and_nowhere() {
 }
 
 #[test]
-fn a_copy_that_is_dropped_before_its_receivers_have_it() {
+fn detects_drop_before_transfer() {
     let mut cluster = cluster();
     let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
     cluster.checkers.before_request(&cluster.simulation, A, &discard);
@@ -275,7 +275,7 @@ fn a_copy_that_is_dropped_before_its_receivers_have_it() {
 }
 
 #[test]
-fn a_read_that_finds_less_than_a_majority_has_is_found() {
+fn detects_stale_quorum_read() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
@@ -299,7 +299,7 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
 }
 
 #[test]
-fn a_version_that_falls_is_found() {
+fn detects_version_regression() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.topology.epoch();
@@ -323,8 +323,9 @@ fn a_version_that_falls_is_found() {
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
 
+/// A delete is durable even if its tombstone is purged before the client gets the answer.
 #[test]
-fn a_delete_whose_tombstone_is_collected_before_its_answer_is_durable() {
+fn early_tombstone_purge_is_not_violation() {
     let mut cluster = cluster();
     let id = cluster.start_delete(b"3", &RequestOptions::default()).unwrap();
     let key = Key::new(&b"3"[..]).unwrap();
@@ -349,9 +350,10 @@ fn a_delete_whose_tombstone_is_collected_before_its_answer_is_durable() {
     assert_eq!(caught(&cluster), Vec::<&str>::new());
 }
 
-/// A topology under way needs a majority of its own voters too: those that accepted it can elect nobody without.
+/// A pending topology also needs a majority of its own voters. Nodes that have accepted it cannot elect a leader
+/// without one.
 #[test]
-fn an_election_waits_for_the_voters_to_be() {
+fn election_waits_for_incoming_voters() {
     let (mut cluster, _) =
         Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.watch(true);
@@ -374,9 +376,9 @@ fn an_election_waits_for_the_voters_to_be() {
     assert!(cluster.ready_leader().is_some() && cluster.ring_change().is_none());
 }
 
-/// Of a key whose tombstone every owner has, a power loss may leave nothing.
+/// Once every owner has the tombstone, a power loss may leave no trace of the key.
 #[test]
-fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
+fn restart_check_skips_purged_keys() {
     let config = ClusterConfig { nodes: 2, sync: SyncPolicy::Always, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.watch(true);
@@ -408,7 +410,7 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
 }
 
 #[test]
-fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
+fn detects_non_quorum_read_with_replicas_down() {
     let mut cluster = cluster();
     let (key, now) = (Key::new(&b"0"[..]).unwrap(), cluster.time_at(A));
     let request = ClientRequest { key, op: ClientOp::Get, level: Level::Three, deadline: Time::NEVER };
@@ -426,14 +428,14 @@ fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
 }
 
 #[test]
-fn a_log_that_stops_without_a_fault() {
+fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
     cluster.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
     assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, but its disk had no fault"]);
 }
 
 #[test]
-fn a_dead_node_excuses_no_loss_of_what_it_never_had() {
+fn forced_removal_excuses_only_held_keys() {
     let mut cluster = cluster();
     cluster.checkers.on_forced_removal(&cluster.simulation, &[A], &BTreeMap::new());
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
@@ -443,7 +445,7 @@ fn a_dead_node_excuses_no_loss_of_what_it_never_had() {
 
 /// The joining node confirms a put after the client's answer, and that arrives after its join has aborted.
 #[test]
-fn aborted_joiner_is_no_holder() {
+fn aborted_joiner_is_not_holder() {
     let (mut cluster, _) =
         Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.start_add_node("joiner", 1.0).unwrap();

@@ -11,7 +11,7 @@ fn hash_of(events: &[TraceEvent]) -> u64 {
 }
 
 #[test]
-fn every_field_and_the_order_are_in_the_hash() {
+fn hash_covers_all_fields_and_order() {
     let event = at(1, 1, "send");
     let others = [
         TraceEvent { at: Time(2), ..event.clone() },
@@ -36,7 +36,7 @@ fn every_field_and_the_order_are_in_the_hash() {
 }
 
 #[test]
-fn the_latest_events_can_be_narrowed_down() {
+fn latest_filters_by_node_and_kind() {
     let mut trace = Trace::default();
     for time in 0..10 {
         trace.record(at(time, time as u32 % 2, if time % 3 == 0 { "send" } else { "deliver" }));
@@ -51,7 +51,7 @@ fn the_latest_events_can_be_narrowed_down() {
 }
 
 #[test]
-fn what_is_rare_is_not_washed_away_by_what_is_not() {
+fn landmarks_survive_frequent_events() {
     let mut trace = Trace::default();
     trace.record(at(0, 1, "elect"));
     (1..=2 * KEPT_EVENTS as u64).for_each(|time| trace.record(at(time, 1, "deliver")));
@@ -61,7 +61,7 @@ fn what_is_rare_is_not_washed_away_by_what_is_not() {
 }
 
 #[test]
-fn old_events_make_room_but_stay_in_the_hash() {
+fn evicted_events_stay_in_hash() {
     let mut trace = Trace::default();
     for time in 0..=KEPT_EVENTS as u64 {
         trace.record(at(time, 1, "send"));

@@ -17,7 +17,7 @@ fn ticks_are_round() {
 }
 
 #[test]
-fn any_values_have_places_between_distinct_ticks() {
+fn extreme_values_get_distinct_ticks() {
     let values = [0.0, 1.0, 1.0 + 1e-15, 1.000_001, -7.0, 5e-324, 1e-280, 1e280, f64::MAX, f64::INFINITY, f64::NAN];
     for scale in [Scale::Linear, Scale::Log, Scale::Percent, Scale::LogPercent] {
         for (a, b, steps) in values.iter().flat_map(|a| values.iter().flat_map(|b| [(*a, *b, 0), (*a, *b, 9)])) {

@@ -57,7 +57,7 @@ fn wide_tables_wrap_or_are_cut() {
 }
 
 #[test]
-fn json_joins_tables_of_one_name() {
+fn json_merges_tables_with_same_field() {
     let findings = Findings { tables: ["rows", "more", "", "rows"].map(table).into(), ..Findings::default() };
     let rows = r#"{"hidden":7,"r":1},{"hidden":7,"r":20}"#;
     let expected = format!(r#"{{"answer":"","rows":[{rows},{rows}],"more":[{rows}]}}"#);
@@ -65,7 +65,7 @@ fn json_joins_tables_of_one_name() {
 }
 
 #[test]
-fn the_first_plot_is_drawn() {
+fn only_first_plot_is_drawn() {
     let (slow, fast) = ([(0.0, 0.5), (20.0, 0.01), (45.0, 0.001)], [(0.0, 0.1), (30.0, 1e-5), (45.0, 0.0)]);
     let curves = [("slow", &slow[..]), ("fast", &fast), ("as fast", &fast), ("strict", &[(0.0, 0.0)])];
     let step = [(0.0, 0.0), (1.0, 0.2), (1.0, 1.0), (3.0, 1.0)];
@@ -79,7 +79,7 @@ fn the_first_plot_is_drawn() {
 }
 
 #[test]
-fn odd_plots_fit_and_are_escaped() {
+fn degenerate_plots_fit_and_are_escaped() {
     let label = &"\x1b[2J\n鍵".repeat(30)[..];
     for value in [0.0, 1.0, -1e-200, 1e200, f64::NAN, f64::INFINITY] {
         let mut plots = vec![bars(label, &[value; 3], value), bars("", &[1.0], value), bars("", &[], value)];
@@ -96,7 +96,7 @@ fn odd_plots_fit_and_are_escaped() {
 }
 
 #[test]
-fn colour_changes_no_character() {
+fn color_does_not_change_text() {
     let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])], &[]);
     let [plain, colored] =
         [false, true].map(|color| shown(vec![table("")], vec![plot.clone()], TextStyle { color, ..terminal(80) }));

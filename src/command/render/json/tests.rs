@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn bytes_that_are_not_utf8_are_standard_base64() {
+fn non_utf8_bytes_use_base64() {
     let pairs = [(&b"\xff"[..], "/w=="), (b"\xffo", "/28="), (b"\xffoo", "/29v"), (b"\xff\xfe\xfd\xfb", "//79+w==")];
     for (plain, encoded) in pairs {
         assert_eq!(bytes("key", plain), json!({ "key_base64": encoded }));

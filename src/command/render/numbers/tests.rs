@@ -10,7 +10,7 @@ fn numbers_are_grouped() {
 }
 
 #[test]
-fn sizes_and_times() {
+fn formats_sizes_and_times() {
     let sizes = [0, 1, 999, 1_000, 1_250, 20_400, 999_499, 999_500, 1_200_000, 3_000_000_000].map(bytes);
     assert_eq!(
         sizes,
@@ -36,14 +36,14 @@ fn shares_add_up() {
 }
 
 #[test]
-fn ratios_of_nothing() {
+fn undefined_ratio_is_zero_percent() {
     assert_eq!(share(0, 0), "0.0 %");
     assert_eq!(share(2_154, 9_000), "23.9 %");
     assert_eq!(percent(f64::NAN), "0.0 %");
 }
 
 #[test]
-fn three_digits_are_significant() {
+fn rounds_to_three_significant_digits() {
     let numbers = [0.0, -0.0, 0.657, -45.54, 1.0, 0.9994, 0.9996, 9.996, 99.94, 99.96, 1_364.4, 1e-4, 7.354e-12, 1e15];
     let expected = "0 0 0.657 -45.5 1.00 0.999 1.00 10.0 99.9 100 1,364 0.000100 7.35e-12 1.00e15";
     assert_eq!(numbers.map(significant).join(" "), expected);
@@ -51,7 +51,7 @@ fn three_digits_are_significant() {
 }
 
 #[test]
-fn only_certainty_is_0_or_100_percent() {
+fn chance_never_rounds_to_0_or_100() {
     let chances = [0.0, -0.0, 7.354e-12, 0.0015, 0.439, 0.9997, 0.999_96, 0.999_998_9, 1.0 - 1e-12, 1.0];
     let expected = "0 %|0 %|7.35e-12|0.150 %|43.9 %|99.97 %|99.996 %|99.9999 %|>99.9999 %|100 %";
     assert_eq!(chances.map(chance).join("|"), expected);

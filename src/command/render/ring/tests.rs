@@ -7,7 +7,7 @@ use crate::command::render::TextStyle;
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, cases: 60, ..ProptestConfig::default() })]
 
-    /// The picture fits the window, and each replica's row has its rank, right of the key.
+    /// The picture fits the terminal. Each replica's row shows its rank to the right of the key.
     #[test]
     fn picture_ranks_the_replicas(
         nodes in 1_usize..16, vnodes in 1_u16..40, copies in 1_u8..6, width in 40_usize..100, key in "[a-z]{1,8}",

@@ -23,7 +23,7 @@ fn covers(ranges: &[TokenRange], some: &[TokenRange]) -> bool {
 }
 
 #[test]
-fn whoever_follows_every_stage_misses_nothing_until_the_end() {
+fn change_is_missed_only_if_ended_or_skipped() {
     let known = topology(5, &[1, 2], None);
     let to = &[1, 2, 3][..];
     for (epoch, stage) in [(6, Fencing), (7, Copying), (8, ReadBoth), (9, Retiring)] {
@@ -38,21 +38,21 @@ fn whoever_follows_every_stage_misses_nothing_until_the_end() {
 }
 
 #[test]
-fn what_changes_no_ring_is_no_change_that_could_be_missed() {
+fn same_ring_is_not_missed_change() {
     let known = topology(5, &[1, 2], None);
     assert!(!has_missed(&known, &topology(9, &[1, 2], None)));
     assert!(has_missed(&known, &topology(9, &[1, 2, 3], None)));
 }
 
 #[test]
-fn who_was_in_no_ring_has_missed_nothing() {
+fn new_node_has_missed_nothing() {
     let nothing = Topology::empty(2, 8);
     assert!(!has_missed(&nothing, &topology(6, &[1, 2], Some((Fencing, &[1, 2, 3])))));
     assert!(!has_missed(&nothing, &topology(6, &[1, 2], None)));
 }
 
 #[test]
-fn only_what_a_change_that_is_called_off_was_to_bring_is_dropped() {
+fn abort_drops_only_pending_ranges() {
     // node3 leaves: with two copies, node1 and node2 each gain what it shared with the other.
     let (members, left) = (&[1, 2, 3][..], &[1, 2][..]);
     let old = topology(8, members, None);

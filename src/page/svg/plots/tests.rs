@@ -16,7 +16,7 @@ fn sample(label: &str, value: f64) -> Findings {
 }
 
 #[test]
-fn points_and_bars_are_at_their_places() {
+fn points_and_bars_have_correct_coordinates() {
     let svg = findings(&sample("a", 0.01));
     let lines = |color: &str| -> Vec<Vec<f64>> {
         let lines = svg.lines().filter(|line| line.starts_with("<polyline") && line.contains(color));
@@ -31,7 +31,7 @@ fn points_and_bars_are_at_their_places() {
 }
 
 #[test]
-fn hostile_labels_and_odd_values_do_no_harm() {
+fn labels_and_non_finite_values_are_sanitized() {
     for value in [0.0, 1.0, f64::NAN, f64::INFINITY] {
         let sample = sample("<b>\0\u{202e}\u{ffff}", value);
         for svg in [findings(&sample).into(), plot(&sample.plots[0]).svg, plot(&sample.plots[1]).svg] {

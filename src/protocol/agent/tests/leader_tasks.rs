@@ -1,4 +1,4 @@
-//! What a leader sees to by itself: it learns of it from the gossip alone.
+//! Tasks that a leader starts by itself, based only on gossip.
 
 use super::super::LeaderTask;
 use super::super::leader::BACKOFF;
@@ -34,7 +34,7 @@ impl World {
 }
 
 #[test]
-fn who_says_that_it_owes_hands_over_once() {
+fn foreign_data_triggers_one_handoff() {
     let mut world = World::new(5);
     let leader = world.leader();
     let node = world.other_than(leader);
@@ -46,7 +46,7 @@ fn who_says_that_it_owes_hands_over_once() {
 }
 
 #[test]
-fn who_says_that_it_lost_data_gets_it_back_after_all_have_handed_over() {
+fn restore_waits_for_handoffs() {
     let mut world = World::new(5);
     let leader = world.leader();
     let (lost, owing) = (world.other_than(leader), leader);
@@ -59,7 +59,7 @@ fn who_says_that_it_lost_data_gets_it_back_after_all_have_handed_over() {
 }
 
 #[test]
-fn who_lost_data_waits_for_those_that_may_still_have_it() {
+fn restore_waits_for_down_replicas() {
     let mut world = World::new(3);
     let leader = world.leader();
     let lost = world.other_than(leader);
@@ -76,7 +76,7 @@ fn who_lost_data_waits_for_those_that_may_still_have_it() {
 }
 
 #[test]
-fn a_failed_task_backs_off_and_is_tried_again() {
+fn failed_task_retries_after_backoff() {
     let mut world = World::new(5);
     let leader = world.leader();
     let node = world.other_than(leader);
@@ -95,7 +95,7 @@ fn a_failed_task_backs_off_and_is_tried_again() {
 }
 
 #[test]
-fn the_next_leader_sees_to_it_as_well() {
+fn new_leader_starts_pending_handoff() {
     let mut world = World::new(5);
     let old = world.leader();
     let node = world.other_than(old);
@@ -107,7 +107,7 @@ fn the_next_leader_sees_to_it_as_well() {
 }
 
 #[test]
-fn a_task_leaves_an_operators_change_alone() {
+fn task_waits_for_operator_change() {
     let mut world = World::new(4);
     let leader = world.leader();
     let leaver = world.other_than(leader);
@@ -124,7 +124,7 @@ fn a_task_leaves_an_operators_change_alone() {
 }
 
 #[test]
-fn a_leader_repairs_once_a_minute_when_nothing_else_is_to_be_seen_to() {
+fn idle_leader_repairs_periodically() {
     let mut world = World::new(5);
     let leader = world.leader();
     let elected = world.now;
@@ -141,7 +141,7 @@ fn a_leader_repairs_once_a_minute_when_nothing_else_is_to_be_seen_to() {
 }
 
 #[test]
-fn one_node_is_equal_to_itself() {
+fn single_node_skips_repair() {
     let mut world = World::new(1);
     world.leader();
     world.run(Time(3 * AgentOptions::default().repair_every.0));
@@ -149,7 +149,7 @@ fn one_node_is_equal_to_itself() {
 }
 
 #[test]
-fn a_node_that_is_down_gets_no_task() {
+fn down_node_gets_no_task() {
     let mut world = World::new(5);
     let leader = world.leader();
     let node = world.other_than(leader);
@@ -161,7 +161,7 @@ fn a_node_that_is_down_gets_no_task() {
 }
 
 #[test]
-fn a_node_does_not_wait_for_one_that_shares_no_range_with_it() {
+fn restore_ignores_nodes_without_shared_ranges() {
     let mut world = World::new(3);
     let mut record = founded(3).record().clone();
     record.copies = 1;
@@ -175,7 +175,7 @@ fn a_node_does_not_wait_for_one_that_shares_no_range_with_it() {
 }
 
 #[test]
-fn the_next_task_starts_as_soon_as_one_ends() {
+fn next_task_starts_immediately() {
     let mut world = World::new(5);
     let leader = world.leader();
     let lost = world.other_than(leader);
@@ -189,7 +189,7 @@ fn the_next_task_starts_as_soon_as_one_ends() {
 
 /// The restored node would have a vote, and no ring in which it is a voter.
 #[test]
-fn voter_outside_the_ring_restores_nobody() {
+fn voter_outside_ring_starts_no_restore() {
     let mut world = World::new(3);
     let leader = world.leader();
     let lost = world.other_than(leader);

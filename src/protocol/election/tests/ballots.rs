@@ -1,4 +1,4 @@
-//! The bytes of a ballot.
+//! The encoding of `HardState`.
 
 use proptest::prelude::*;
 
@@ -19,8 +19,9 @@ fn fields(ballot: &HardState) -> Fields {
     (ballot.term, ballot.vote, accepted)
 }
 
+/// Truncated input and trailing bytes are rejected.
 #[test]
-fn a_ballot_comes_back_from_its_bytes_and_from_no_others() {
+fn hard_state_round_trips() {
     for accepted in [None, Some(accepted(6, vec![])), Some(accepted(3, vec![NodeId(1), NodeId(9)]))] {
         for vote in [None, Some(NodeId(5))] {
             let ballot = HardState { term: 6, vote, accepted: accepted.clone() };
@@ -35,7 +36,7 @@ fn a_ballot_comes_back_from_its_bytes_and_from_no_others() {
 }
 
 #[test]
-fn a_ballot_that_nobody_can_have_cast_is_refused() {
+fn impossible_hard_state_is_rejected() {
     let of = |accepted| HardState { term: 6, vote: None, accepted: Some(accepted) }.encode();
     assert!(HardState::decode(&of(accepted(7, vec![]))).is_none(), "accepted in a term to come");
     assert!(HardState::decode(&of(accepted(6, (1..=6).map(NodeId).collect()))).is_none(), "too many voters");
@@ -45,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(512) })]
 
     #[test]
-    fn any_bytes_are_refused_or_are_a_ballot(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+    fn decoded_bytes_reencode_identically(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
         if let Some(ballot) = HardState::decode(&bytes) {
             prop_assert_eq!(ballot.encode(), bytes);
         }

@@ -1,4 +1,4 @@
-//! Everything at once, over many seeds; and proof that the checker would notice.
+//! All faults at once, over many seeds. Planted bugs show that the checker works.
 
 use super::*;
 
@@ -68,7 +68,7 @@ fn heal(world: &mut World) {
 
 /// ELECT-1, ELECT-3, MOVE-5 over 1,000 seeds.
 #[test]
-fn nothing_breaks_and_a_leader_is_found_in_time() {
+fn election_is_safe_and_live_under_chaos() {
     let (mut slowest, mut late, mut committed) = (0, 0, 0);
     for seed in 0..1_000 {
         let weather = Weather { lost: seed % 4 * 8, longest_delay: 1 << (10 + seed % 9), ..FAIR };
@@ -111,14 +111,14 @@ fn restless(seed: u64, weather: Weather) -> World {
 }
 
 #[test]
-fn votes_outlive_crashes() {
+fn votes_survive_crashes() {
     (0..100).for_each(|seed| assert_sound(&restless(seed, FAIR), seed));
 }
 
-/// As `restless`, but two of the five lose their disks, with what they promised, when they have just voted or accepted:
-/// then the others have to see to it alone.
+/// Like `restless`, but up to two of five nodes lose their disks right after they vote. The other nodes must elect a
+/// leader without them.
 #[test]
-fn who_lost_its_promises_breaks_none() {
+fn disk_loss_preserves_election_safety() {
     let mut led = 0;
     for seed in 0..200 {
         let mut world = World::new(seed, 5, Weather { longest_delay: 400_000, ..FAIR });
@@ -147,9 +147,9 @@ fn who_lost_its_promises_breaks_none() {
     assert!(led > 100, "{led} of 200 had lost promises and a leader");
 }
 
-/// B33, a vote that is not durable: seen at once by who looks at the disks, and also only by what comes of it.
+/// B33: a vote is not durable. The checker finds that on the disk at once, and also from its effects alone.
 #[test]
-fn a_forgotten_vote_is_caught() {
+fn forgotten_vote_is_caught() {
     let weather = Weather { forgets_votes: true, ..FAIR };
     let mut seen = (0..10).flat_map(|seed| chaos(seed, weather, true).checker.wrong);
     assert!(seen.any(|wrong| wrong.contains("before its disk had it")));
@@ -158,9 +158,9 @@ fn a_forgotten_vote_is_caught() {
     assert!(outcome.any(|wrong| wrong.contains("is led by")));
 }
 
-/// The same for what was accepted: a commit is undone, or replaced.
+/// An acceptance is not durable, so a commit is undone or replaced.
 #[test]
-fn a_forgotten_acceptance_is_caught() {
+fn forgotten_acceptance_is_caught() {
     let weather = Weather { forgets_accepted: true, ..FAIR };
     let wrong = |checks_disks| (0..400).flat_map(move |seed| chaos(seed, weather, checks_disks).checker.wrong);
     assert!(wrong(true).any(|wrong| wrong.contains("before its disk had it")));

@@ -226,25 +226,25 @@ fn led() -> State {
     state
 }
 
-/// One campaign, a crash at any point of it: all the states there are.
+/// Explores every state of one campaign with a crash at any point.
 #[test]
-fn every_order_of_one_campaign_and_one_crash() {
+fn campaign_with_crash_is_safe() {
     let (states, leaders, _) = explore(State::new(), (1, 1, 0), MOST);
     assert!(states < MOST && leaders == 1, "{states} states, {leaders} leaders");
 }
 
-/// Two campaigns against each other: all orders of as many events as there are states for.
+/// Explores the event orders of two campaigns, up to the state limit.
 #[test]
-fn orders_of_two_campaigns() {
+fn competing_campaigns_are_safe() {
     let mut start = State::new();
     start.votes_only = true;
     let (states, leaders, _) = explore(start, (2, 0, 0), MOST);
     assert!(leaders == 2, "{states} states, {leaders} leaders");
 }
 
-/// A second leader in the midst of a proposal, likewise.
+/// Explores the event orders of a campaign during a proposal, up to the state limit.
 #[test]
-fn orders_of_a_proposal_and_a_campaign() {
+fn campaign_during_proposal_is_safe() {
     let (states, leaders, commits) = explore(led(), (1, 0, 1), MOST);
     assert!((leaders, commits) == (2, 1), "{states} states, {leaders} leaders, {commits} commits");
 }

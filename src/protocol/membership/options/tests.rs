@@ -3,7 +3,7 @@ use super::*;
 const DEFAULT: fn() -> MembershipOptions = MembershipOptions::default;
 
 #[test]
-fn the_bounds_are_those_of_the_readme() {
+fn default_bounds_match_readme() {
     let options = DEFAULT();
     assert_eq!(options.conviction(), Time(1_842_068));
     assert_eq!(options.dissemination(1), Time(200_000));
@@ -14,7 +14,7 @@ fn the_bounds_are_those_of_the_readme() {
 }
 
 #[test]
-fn bounds_follow_the_options() {
+fn bounds_follow_options() {
     let slow = MembershipOptions { interval: Time(200_000), ..DEFAULT() };
     assert_eq!(slow.dissemination(100), Time(1_800_000));
     let patient = MembershipOptions { suspicion: Time(1_000_000), ..DEFAULT() };
@@ -23,7 +23,7 @@ fn bounds_follow_the_options() {
 
 /// Otherwise no suspect could refute in time, or an isolated observer would accuse everybody.
 #[test]
-fn the_default_options_are_consistent() {
+fn default_options_are_consistent() {
     let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } = DEFAULT();
     assert!(Time(1_000) <= interval && interval <= Time(60 * Time::SECOND.0));
     assert!(suspicion.0 >= 4 * interval.0 && forget_after >= suspicion);

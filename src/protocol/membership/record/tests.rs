@@ -33,15 +33,15 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(3_000) })]
 
     #[test]
-    fn merging_is_commutative_associative_and_idempotent(a in records(), b in records(), c in records()) {
+    fn merge_is_commutative_associative_idempotent(a in records(), b in records(), c in records()) {
         prop_assert_eq!(merged(a, b), merged(b, a));
         prop_assert_eq!(merged(merged(a, b), c), merged(a, merged(b, c)));
         prop_assert_eq!(merged(a, a), a);
     }
 
-    /// What is not news changes nothing that anybody acts on, and after merging neither has news for the other.
+    /// A record without news does not change a live member. After a merge, neither input has news for the result.
     #[test]
-    fn news_is_what_a_merge_changes(a in records(), b in records()) {
+    fn has_news_agrees_with_merge(a in records(), b in records()) {
         let both = merged(a, b);
         prop_assert!(!a.has_news_for(&both) && !b.has_news_for(&both));
         if !b.has_news_for(&a) && !a.removed {
@@ -53,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn an_update_is_read_as_it_was_written(record in records(), node: u32, first_hand: bool) {
+    fn update_round_trips(record in records(), node: u32, first_hand: bool) {
         let first_hand = first_hand && record.state == MemberState::Suspect && !record.removed;
         let state = if record.removed { MemberState::Down } else { record.state };
         let update = MemberUpdate { node: NodeId(node), record: MemberRecord { state, ..record }, first_hand };
@@ -63,7 +63,7 @@ proptest! {
 }
 
 #[test]
-fn a_removal_is_above_every_incarnation() {
+fn removal_overrides_any_incarnation() {
     let removed = MemberRecord { removed: true, ..MemberRecord::default() };
     let reborn = MemberRecord { incarnation: u64::MAX, ..MemberRecord::default() };
     assert!(merged(reborn, removed).removed && merged(removed, reborn).removed);
@@ -71,7 +71,7 @@ fn a_removal_is_above_every_incarnation() {
 }
 
 #[test]
-fn an_unknown_state_is_refused() {
+fn unknown_state_is_rejected() {
     let written: EncodedUpdate = (NodeId(1), 1, 1, Epoch(1), 6);
     assert_eq!(MemberUpdate::try_from(written), Err("unknown member state"));
 }

@@ -31,13 +31,13 @@ fn sealed(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_message_is_read_as_it_was_written() {
+fn message_round_trips() {
     let updates: Vec<MemberUpdate> = [1, 2, 9].map(update).into();
     assert_eq!(decode(&message().encode(&updates)), Ok((message(), updates)));
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_is_noticed() {
+fn truncation_and_bit_flips_are_detected() {
     let bytes = message().encode(&[1, 2, 9].map(update));
     for len in 0..bytes.len() {
         assert!(decode(&bytes[..len]).is_err(), "{len} of {} bytes", bytes.len());
@@ -50,7 +50,7 @@ fn every_cut_and_every_flipped_bit_is_noticed() {
 }
 
 #[test]
-fn a_message_of_another_sender_or_out_of_order_is_refused() {
+fn invalid_content_is_rejected() {
     let bytes = message().encode(&[]);
     let other = Gossip::decode(NodeId(6), &bytes, &mut Vec::new());
     assert_eq!(other, Err(InvalidGossip::Content));
@@ -69,7 +69,7 @@ fn a_message_of_another_sender_or_out_of_order_is_refused() {
 }
 
 #[test]
-fn a_count_is_believed_only_up_to_its_limit() {
+fn bad_count_length_or_version_is_rejected() {
     let mut body = postcard::to_stdvec(&message().head).unwrap();
     body.extend(postcard::to_stdvec(&(MAX_UPDATES + 1)).unwrap());
     assert_eq!(decode(&sealed(&body)), Err(InvalidGossip::Content));
@@ -78,7 +78,7 @@ fn a_count_is_believed_only_up_to_its_limit() {
 }
 
 #[test]
-fn the_longest_message_is_within_the_limit() {
+fn largest_message_fits_limit() {
     let most = |node: u32| {
         let record =
             MemberRecord { incarnation: u64::MAX, heartbeat: u64::MAX, epoch: Epoch(u64::MAX), ..update(0).record };
@@ -98,9 +98,9 @@ fn the_longest_message_is_within_the_limit() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2_000) })]
 
-    /// Also where the checksum fits, anything may come: it is refused or read, never a panic.
+    /// Also tries arbitrary bytes with a valid checksum.
     #[test]
-    fn any_bytes_are_refused_or_read(body in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decode_never_panics(body in prop::collection::vec(any::<u8>(), 0..200)) {
         let _either = decode(&body);
         let _either = decode(&sealed(&body));
     }

@@ -27,7 +27,7 @@ proptest! {
 
     /// KV-2 to KV-6, KV-11 and MOVE-1, whatever the network, the disks, the clocks and the ring do.
     #[test]
-    fn promises_hold_under_every_fault(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {
+    fn invariants_hold_under_all_faults(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {
         World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run();
     }
 }
@@ -35,14 +35,15 @@ proptest! {
 proptest! {
     #![proptest_config(config(1_000))]
 
-    /// KV-12: ring changes, stale coordinators and reordering alone fail nothing, and nobody has to wait for time.
+    /// KV-12: ring changes, stale coordinators and reordering alone fail no operation, and no operation waits for a
+    /// timer.
     #[test]
-    fn without_loss_nothing_fails(choices in choices(600), rings in 0..8u8, (reads, writes) in levels()) {
+    fn operations_succeed_without_faults(choices in choices(600), rings in 0..8u8, (reads, writes) in levels()) {
         World::new(Choices::new(choices), Faults::None, some_rings(rings), reads, writes).run();
     }
 
     #[test]
-    fn with_replicas_that_answer_at_once_only_time_is_waited_for(
+    fn inline_operations_wait_only_for_timers(
         choices in choices(300),
         rings in 0..8u8,
         (reads, writes) in levels(),
@@ -51,9 +52,9 @@ proptest! {
     }
 }
 
-/// A quiet world proves nothing: whatever can happen to an operation happens in these.
+/// Checks that the random worlds reach every outcome of an operation.
 #[test]
-fn worlds_meet_every_outcome() {
+fn random_worlds_cover_every_outcome() {
     let mut met = std::collections::BTreeMap::<&str, u64>::new();
     let mut rng = Rng::from_seed(1);
     for world in 0..250 {

@@ -5,7 +5,7 @@ fn range(first: u64, last: u64) -> TokenRange {
 }
 
 #[test]
-fn a_range_is_cut_into_parts_that_cover_it() {
+fn cut_parts_cover_range() {
     for (first, last, parts) in [(0, u64::MAX, 16), (7, 7, 1), (5, 8, 4), (0, 16, 9), (u64::MAX - 40, u64::MAX, 14)] {
         let cuts = cut(&[range(first, last)], 16);
         assert_eq!(cuts.len(), parts, "{first} {last}");
@@ -16,7 +16,7 @@ fn a_range_is_cut_into_parts_that_cover_it() {
 }
 
 #[test]
-fn a_list_of_ranges_is_cut_between_them() {
+fn cut_keeps_listed_ranges_whole() {
     let ranges: Vec<TokenRange> = (0..33).map(|index| range(index * 10, index * 10 + 4)).collect();
     let cuts = cut(&ranges, 16);
     assert!(cuts.len() <= 16 && cuts.iter().all(|part| part.len() <= 3));

@@ -1,4 +1,4 @@
-//! The voters are an odd number, as many as they should be, members all.
+//! Tests for choosing voters. Voters are members, and their count is odd.
 
 use super::super::{Stage, Topology};
 use super::*;
@@ -21,8 +21,9 @@ fn next(record: &TopologyRecord, dead: &[u32]) -> Option<Vec<u32>> {
     Some(next.into_iter().map(|node| node.0).collect())
 }
 
+/// Their count is odd and at most five.
 #[test]
-fn the_founders_are_the_first_an_odd_number_of_them() {
+fn founding_voters_are_lowest_ids() {
     for (nodes, voters) in [(0, 0), (1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (100, 5)] {
         let shuffled = members((1..=nodes).rev());
         let expected: Vec<_> = (1..=voters).map(NodeId).collect();
@@ -31,7 +32,7 @@ fn the_founders_are_the_first_an_odd_number_of_them() {
 }
 
 #[test]
-fn voters_follow_the_members() {
+fn voters_follow_membership() {
     for (voters, nodes, dead, expected) in [
         (&[][..], &[1, 2, 3][..], &[][..], None),
         (&[1], &[1, 2], &[], None),
@@ -61,18 +62,18 @@ fn voters_follow_the_members() {
     }
 }
 
-/// During a change: who leaves is replaced at once, who joins waits until it has.
+/// During a ring change, a leaving voter is replaced at once. A joining node becomes a voter only after it has joined.
 #[test]
-fn voters_are_of_both_rings() {
+fn voters_must_be_in_both_rings() {
     let mut changing = record(&[1, 2, 3], &[1, 2, 3, 4]);
     changing.change = Some((Stage::Copying, members([1, 3, 4, 5])));
     assert_eq!(next(&changing, &[]), Some(vec![1, 3, 4]));
     assert_eq!(next(&changing, &[4]), Some(vec![1]), "5 may never come");
 }
 
-/// Who forgot what it promised goes like one that leaves, and is not chosen again while it is a member.
+/// A voter that has lost its vote is dropped like one that leaves. It is not chosen again while it is a member.
 #[test]
-fn who_forgot_votes_no_longer() {
+fn node_with_lost_vote_is_excluded() {
     for (voters, nodes, forgetful, expected) in [
         (&[1, 2, 3][..], &[1, 2, 3, 4][..], &[2][..], Some(vec![1, 3, 4])),
         (&[1, 2, 3], &[1, 2, 3], &[2], Some(vec![1])),
@@ -88,9 +89,9 @@ fn who_forgot_votes_no_longer() {
     }
 }
 
-/// From every set of voters, over every set of members: at once, and then nothing is left to do.
+/// Tries every set of voters with every set of members.
 #[test]
-fn every_set_of_voters_becomes_the_one_it_should_be() {
+fn voters_converge_in_one_step() {
     let subsets = || (0..1_u32 << 6).map(|mask| (1..=6).filter(|node| mask & (1 << (node - 1)) != 0).collect());
     for voters in subsets().filter(|voters: &Vec<u32>| (1..=MAX_VOTERS).contains(&voters.len())) {
         for nodes in subsets().filter(|nodes: &Vec<u32>| !nodes.is_empty()) {

@@ -1,4 +1,4 @@
-//! Requests that mean harm, or come from clients that are broken: each is refused, counted, and harms nobody else.
+//! Tests malicious and malformed requests. The server rejects and counts each one, and keeps serving other clients.
 
 use std::collections::BTreeMap;
 
@@ -271,7 +271,8 @@ fn own_origin_and_links_are_served() {
     assert_eq!(client.ask("GET", "/kv/k", "Sec-Fetch-Site: none\r\n", "").status, 200);
 }
 
-/// An older browser does not say where a script tag is. A key that is there must fail to load like one that is not.
+/// Older browsers do not send `Sec-Fetch-Site`. A script tag on another site must fail to load a key whether or not the
+/// key exists.
 #[test]
 fn no_response_can_be_embedded() {
     let server = Server::start(HttpLimits::default());
@@ -284,7 +285,7 @@ fn no_response_can_be_embedded() {
 }
 
 #[test]
-fn every_hostile_request_is_refused_counted_and_harms_nobody() {
+fn hostile_requests_are_rejected_and_counted() {
     let server = quick();
     let attacks: [(HostileKind, Vec<Attack>); 9] = [
         (HostileKind::SlowHead, slow_heads()),
@@ -317,9 +318,9 @@ fn every_hostile_request_is_refused_counted_and_harms_nobody() {
     }
 }
 
-/// A byte now and then buys no time.
+/// Sending a byte now and then does not extend the deadline.
 #[test]
-fn a_trickle_is_cut_off() {
+fn trickled_request_times_out() {
     let server = quick();
     let head = put("Content-Length: 1000000\r\n", "").repeat(50);
     let body = put("Content-Length: 1000\r\n", "");
@@ -345,9 +346,9 @@ fn a_trickle_is_cut_off() {
     assert_eq!(server.counters.hostile(HostileKind::SlowBody), 2);
 }
 
-/// More than the buffers between the two take.
+/// The value is larger than the socket buffers.
 #[test]
-fn a_client_that_does_not_read_is_cut_off() {
+fn slow_reader_is_disconnected() {
     let server = quick();
     server.fake.hold("large", vec![1; 64 << 20]);
     let mut client = server.connect();
@@ -367,7 +368,7 @@ fn a_client_that_does_not_read_is_cut_off() {
 }
 
 #[test]
-fn bodies_share_a_limit_in_bytes() {
+fn bodies_share_memory_budget() {
     let forever = Duration::from_secs(3_600);
     let server = Server::start(HttpLimits { memory: 150_000, body: forever, answer: forever, ..HttpLimits::default() });
     let value = vec![1; 100_000];
@@ -391,9 +392,9 @@ fn bodies_share_a_limit_in_bytes() {
     refused_while(request("GET /kv/large", "", ""));
 }
 
-/// A second request that is hidden in the first one's body is never one of its own.
+/// A request hidden in the body of another request is never executed.
 #[test]
-fn nothing_is_smuggled() {
+fn request_smuggling_is_prevented() {
     let server = quick();
     let hidden = "DELETE /kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for fields in [

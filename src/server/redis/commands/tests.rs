@@ -1,4 +1,4 @@
-//! The table, and commands on a view.
+//! Tests the command table, and runs command handlers on a working set.
 
 use super::docs::DOCS;
 use super::scan::kvsim;
@@ -17,7 +17,7 @@ const WANTED: &str = "ping echo set setnx setex psetex get getdel getex getset m
     quit reset time cluster kvsim";
 
 #[test]
-fn the_table_is_sorted_and_whole_and_told_of_in_words() {
+fn table_is_sorted_complete_and_documented() {
     assert!(COMMANDS.is_sorted_by(|one, other| one.name < other.name));
     for name in WANTED.split_whitespace() {
         assert!(COMMANDS.iter().any(|spec| spec.name == name), "{name}");
@@ -39,7 +39,7 @@ fn refusal(line: &str) -> String {
 }
 
 #[test]
-fn a_command_is_the_same_whatever_came_before_it() {
+fn lookup_is_independent_of_previous_command() {
     let typed = COMMANDS.iter().flat_map(|spec| [spec.name.to_owned(), spec.name.replace('|', " ").to_uppercase()]);
     for name in typed {
         for line in [name.clone(), format!("{name} a"), format!("{name} a b")] {
@@ -50,7 +50,7 @@ fn a_command_is_the_same_whatever_came_before_it() {
 }
 
 #[test]
-fn a_cursor_is_read_as_by_redis() {
+fn scan_cursor_parses_as_in_redis() {
     let cursor = |word: &str| match RedisCall::new(
         look_up(&words("SCAN 0"), None).unwrap(),
         vec!["scan".into(), word.to_owned().into()],
@@ -70,7 +70,7 @@ fn a_cursor_is_read_as_by_redis() {
 }
 
 #[test]
-fn commands_are_found_whatever_the_size_of_their_letters() {
+fn lookup_ignores_case_and_reports_errors() {
     for (line, name) in [("get k", "get"), ("GET k", "get"), ("cLiEnT iD", "client|id"), ("COMMAND", "command")] {
         assert_eq!(look_up(&words(line), None).unwrap().name, name);
     }
@@ -89,7 +89,7 @@ fn commands_are_found_whatever_the_size_of_their_letters() {
 }
 
 #[test]
-fn a_line_for_the_prompt_is_taken_whole_or_put_together() {
+fn kvsim_arguments_become_prompt_line() {
     let line = |words: &[&str]| {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         match kvsim(&words).unwrap() {
@@ -145,7 +145,7 @@ const NOW: Time = Time(1_700_000_000_000_000);
 const MAX_VALUE: usize = 100;
 
 #[test]
-fn set_looks_at_what_is_there_only_when_asked_to() {
+fn set_options_control_reads_and_writes() {
     let reads = |line| RedisCall::new(look_up(&words(line), None).unwrap(), words(line)).reads();
     assert!(!reads("set k v"));
     assert!(reads("set k v nx"));
@@ -170,7 +170,7 @@ fn set_looks_at_what_is_there_only_when_asked_to() {
 }
 
 #[test]
-fn a_time_that_is_over_deletes() {
+fn past_expiry_deletes_key() {
     let mut table = Table::new();
     for line in ["expire k -1", "expire k 0", "expireat k 1", "pexpire k -1", "pexpireat k 1000"] {
         table.is("set k v", OK);
@@ -187,7 +187,7 @@ fn a_time_that_is_over_deletes() {
 }
 
 #[test]
-fn times_are_told_as_they_were_given() {
+fn ttl_commands_set_and_report_expiry() {
     let mut table = Table::new();
     table.is("ttl k", Resp::Integer(-2));
     table.is("set k v px 1499", OK);
@@ -214,7 +214,7 @@ fn times_are_told_as_they_were_given() {
 }
 
 #[test]
-fn numbers_stay_within_their_64_bits() {
+fn incr_and_decr_reject_overflow() {
     let mut table = Table::new();
     table.is("incr n", Resp::Integer(1));
     table.is("pexpire n 5000", Resp::Integer(1));
@@ -228,7 +228,7 @@ fn numbers_stay_within_their_64_bits() {
 }
 
 #[test]
-fn what_is_too_large_is_refused_and_nothing_is_done() {
+fn oversized_key_or_value_writes_nothing() {
     let mut table = Table::new();
     let (large, key) = ("v".repeat(MAX_VALUE + 1), "k".repeat(Key::MAX_LEN + 1));
     table.says(&format!("set k {large}"), "ERR KV-E131");
@@ -242,7 +242,7 @@ fn what_is_too_large_is_refused_and_nothing_is_done() {
 }
 
 #[test]
-fn several_keys_are_done_in_order() {
+fn multi_key_commands_apply_in_order() {
     let mut table = Table::new();
     table.is("mset a 1 b 2 a 3", OK);
     table.is("mget a b c", Resp::Array(vec![value("3"), value("2"), Resp::Nil]));
@@ -278,7 +278,7 @@ fn server() -> ServerInfo {
 }
 
 #[test]
-fn whether_there_are_files_is_told() {
+fn config_appendonly_reflects_persistence() {
     let mut server = server();
     for (is_on_disk, told) in [(false, "no"), (true, "yes")] {
         server.engine.is_on_disk = is_on_disk;
@@ -288,7 +288,7 @@ fn whether_there_are_files_is_told() {
 }
 
 #[test]
-fn what_a_client_may_have_kept_or_matched_is_bounded() {
+fn patterns_and_watched_keys_are_limited() {
     let call = |line: String| match look_up(&words(&line), None).unwrap().handler {
         Handler::Store(read) => read(&words(&line)).err().unwrap_or_default(),
         _ => panic!("{line}"),
@@ -305,9 +305,9 @@ fn what_a_client_may_have_kept_or_matched_is_bounded() {
     assert!(refused.is_err());
 }
 
-/// What was read of a key before, and has gone by the time of this turn, is not there.
+/// An entry can expire between the read from the store and the batch that uses it.
 #[test]
-fn what_has_expired_is_not_there() {
+fn expired_entry_reads_as_absent() {
     let mut table = Table::new();
     let key = Key::new("k").unwrap();
     table.0.announce(&key);

@@ -2,7 +2,7 @@ use super::*;
 
 /// Otherwise `EXPIREAT` for a minute from now would delete the key at once.
 #[test]
-fn absolute_times_follow_step_back() {
+fn unix_time_follows_backward_clock_step() {
     let now = Time(7_200_000_000);
     assert_eq!(unix_time(now, Time(3_600_000_000)), Time(3_600_000_000));
     assert_eq!(unix_time(now, now.since(Time(3))), now);
@@ -10,7 +10,7 @@ fn absolute_times_follow_step_back() {
 
 /// `kill` and `restart` are refused here, so no hint may name them.
 #[test]
-fn full_disk_asks_for_a_new_process() {
+fn full_disk_hint_says_restart_server() {
     let store = KeyValueStore::new();
     store.add_server("node1").unwrap();
     let node = store.topology().nodes()[0].id;

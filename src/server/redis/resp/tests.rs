@@ -1,4 +1,4 @@
-//! Against another codec, redis-protocol, as the oracle; and against what Redis says.
+//! Checks the RESP codec against the redis-protocol crate and against Redis's error messages.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -43,7 +43,7 @@ fn encoded(request: &[Vec<u8>]) -> Vec<u8> {
 }
 
 #[test]
-fn inline_requests_are_cut_as_redis_cuts_them() {
+fn inline_requests_split_like_redis() {
     assert_eq!(words("PING\r\n"), [["PING"]]);
     assert_eq!(words("  set  a\t1 \n\r\n\nGET a\r\n"), [vec!["set", "a", "1"], vec!["GET", "a"]]);
     assert_eq!(words("set \"a b\" 'c \"d\" \\' e'\r\n"), [["set", "a b", "c \"d\" ' e"]]);
@@ -55,13 +55,13 @@ fn inline_requests_are_cut_as_redis_cuts_them() {
 }
 
 #[test]
-fn arrays_of_nothing_ask_nothing() {
+fn empty_arrays_are_skipped() {
     assert_eq!(words("*0\r\n*-1\r\n*1\r\n$4\r\nPING\r\n"), [["PING"]]);
     assert_eq!(words("*2\r\n$0\r\n\r\n$1\r\nx\r\n"), [["", "x"]]);
 }
 
 #[test]
-fn what_is_wrong_is_said_in_rediss_words() {
+fn protocol_errors_match_redis() {
     let long = "1".repeat(MAX_LINE_BYTES);
     for (bytes, said) in [
         ("*x\r\n".to_owned(), "Protocol error: invalid multibulk length"),
@@ -87,7 +87,7 @@ fn what_is_wrong_is_said_in_rediss_words() {
 }
 
 #[test]
-fn a_length_alone_takes_no_memory() {
+fn length_prefix_does_not_preallocate() {
     let mut requests = RequestParser::default();
     requests.received().extend_from_slice(format!("*{MAX_WORDS}\r\n${MAX_REQUEST_BYTES}\r\n").as_bytes());
     assert_eq!(requests.next_request(), Ok(None));
@@ -168,7 +168,7 @@ fn replies() -> impl Strategy<Value = Resp> {
 
 proptest! {
     #[test]
-    fn what_another_codec_writes_is_read_however_it_is_cut(
+    fn parses_oracle_requests_in_any_chunks(
         requests in prop::collection::vec(prop::collection::vec(any::<Vec<u8>>(), 1..6), 0..6),
         cuts in prop::collection::vec(any::<usize>(), 0..12),
     ) {
@@ -180,7 +180,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_requests_or_refused_and_the_cuts_make_no_difference(
+    fn parsing_is_independent_of_chunking(
         bytes in prop::collection::vec(prop_oneof![Just(b'*'), Just(b'$'), Just(b'\r'), Just(b'\n'), b'0'..=b'3', any::<u8>()], 0..60),
         cuts in prop::collection::vec(any::<usize>(), 0..6),
     ) {
@@ -188,7 +188,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_written_another_codec_reads(reply in replies()) {
+    fn oracle_decodes_replies(reply in replies()) {
         let (mut second, mut third) = (BytesMut::new(), BytesMut::new());
         reply.encode(Protocol::Resp2, &mut second);
         reply.encode(Protocol::Resp3, &mut third);

@@ -8,7 +8,7 @@ fn ask(client: &mut Client, commands: &str, replies: &str) {
 }
 
 #[test]
-fn a_client_sees_the_database_that_it_selected() {
+fn select_switches_database() {
     for served in [Served::start(10), Served::realtime()] {
         let (mut zero, mut one) = (served.client(), served.client());
         ask(&mut zero, "SET a 0|SET b 0", "+OK|+OK");
@@ -22,7 +22,7 @@ fn a_client_sees_the_database_that_it_selected() {
 }
 
 #[test]
-fn a_flush_clears_one_database_or_all() {
+fn flushdb_clears_one_and_flushall_all() {
     for served in [Served::start(10), Served::realtime()] {
         let mut client = served.client();
         let keyspace = |client: &mut Client| {
@@ -55,7 +55,7 @@ fn a_flush_clears_one_database_or_all() {
 }
 
 #[test]
-fn no_name_reaches_into_another_database() {
+fn key_prefix_cannot_cross_databases() {
     for served in [Served::start(10), Served::realtime()] {
         let mut client = served.client();
         ask(
@@ -77,7 +77,7 @@ fn no_name_reaches_into_another_database() {
 }
 
 #[test]
-fn a_transaction_may_select_a_database() {
+fn select_works_inside_transaction() {
     for served in [Served::start(10), Served::realtime()] {
         let (mut client, mut other) = (served.client(), served.client());
         let transaction = "MULTI|SET a 0|SELECT 1|SET a 1|EXEC|GET a";

@@ -1,4 +1,4 @@
-//! What no well-behaved client sends. Each is answered with what is wrong with it or closed, is counted, and harms nobody.
+//! Tests malformed, incomplete and oversized requests. None of them affects other clients.
 
 use super::*;
 
@@ -86,7 +86,7 @@ fn malformed() -> Vec<(Vec<u8>, &'static str)> {
 }
 
 #[test]
-fn what_is_no_request_ends_its_connection_and_nothing_else() {
+fn malformed_request_closes_only_its_connection() {
     let served = Served::start(20);
     let mut witness = served.client();
     witness.ask("SET a 1", "+OK\r\n");
@@ -115,7 +115,7 @@ fn what_is_no_request_ends_its_connection_and_nothing_else() {
 }
 
 #[test]
-fn who_stops_in_the_middle_holds_nobody_up() {
+fn partial_requests_do_not_block_others() {
     let served = Served::start(100);
     let mut witness = served.client();
     witness.ask("SET a 1", "+OK\r\n");
@@ -139,7 +139,7 @@ fn who_stops_in_the_middle_holds_nobody_up() {
 }
 
 #[test]
-fn keys_and_values_beyond_the_limits_are_refused_and_the_connection_stays() {
+fn size_errors_keep_connection_open() {
     let served = Served::start(10);
     let mut client = served.client();
     let long = "k".repeat(1_025);

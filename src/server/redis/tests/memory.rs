@@ -1,4 +1,4 @@
-//! The limits in bytes on what clients hold.
+//! Tests the limits on the memory that clients can use.
 
 use super::*;
 
@@ -60,7 +60,7 @@ fn unread_replies_share_a_limit() {
 }
 
 #[test]
-fn finished_requests_hold_nothing() {
+fn finished_requests_release_memory() {
     let (served, mut witness) = with_big_value();
     let too_large = request(&["SET", "k"], 50 * MIB);
     let mut clients = [(); 6].map(|()| served.client());
@@ -72,7 +72,7 @@ fn finished_requests_hold_nothing() {
 }
 
 #[test]
-fn a_reply_has_a_limit() {
+fn reply_size_is_limited() {
     let (_served, mut client) = with_big_value();
     let reply = client.run(&format!("MGET{}", " big".repeat(10_000)));
     assert!(reply.starts_with("-ERR the command has run, but its reply exceeds 64 MiB"), "{}", reply.len());

@@ -1,9 +1,9 @@
-//! What clients are told while nodes are down or out of reach.
+//! Tests the replies to clients while nodes are down or partitioned.
 
 use super::*;
 
 #[test]
-fn what_was_flushed_is_gone_also_where_a_node_has_not_heard_of_it() {
+fn flushall_hides_keys_of_partitioned_node() {
     let served = Served::realtime();
     let mut client = served.client();
     client.run("MSET a 1 b 2");
@@ -14,7 +14,7 @@ fn what_was_flushed_is_gone_also_where_a_node_has_not_heard_of_it() {
 }
 
 #[test]
-fn info_counts_the_keys_of_the_nodes_that_are_up() {
+fn info_counts_keys_of_live_nodes() {
     let served = Served::realtime();
     let mut client = served.client();
     let set_all = |keys| format!("MSET {}", (0..keys).map(|key| format!("key{key} 1 ")).collect::<String>());

@@ -1,4 +1,4 @@
-//! What calls off an `EXEC`, with both engines.
+//! Tests which changes to a watched key abort `EXEC`, with both engines.
 
 use super::*;
 
@@ -15,8 +15,9 @@ fn commits(served: &Served, before: &str, meanwhile: &str) -> bool {
     reply != "*-1\r\n"
 }
 
+/// This includes a key that is created and deleted again before `EXEC`.
 #[test]
-fn a_watched_key_that_came_and_went_has_changed() {
+fn any_write_to_watched_key_aborts_exec() {
     for served in [Served::start(10), Served::realtime()] {
         for meanwhile in [
             "SET key 1|FLUSHALL",
@@ -35,7 +36,7 @@ fn a_watched_key_that_came_and_went_has_changed() {
 }
 
 #[test]
-fn what_no_client_sees_does_not_change_a_watched_key() {
+fn no_ops_and_repairs_do_not_abort_exec() {
     for served in [Served::start(10), Served::realtime()] {
         for (before, meanwhile) in [
             ("SET key 1|DEL key", "FLUSHALL"),

@@ -37,8 +37,10 @@ fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<Mem
     images
 }
 
+/// Crashes at every step of the rewrite, and again at every step of its recovery. Either the old files or the new files
+/// remain.
 #[test]
-fn two_crashes_at_any_steps_leave_the_old_files_or_the_new() {
+fn rewrite_is_atomic_across_crashes() {
     let state = |disk: &MemoryDisk| (disk.dump(), disk.list("").unwrap());
     let (old, new) = (directory(&BEFORE, b"old"), directory(&AFTER, b"new"));
     let images = crashes(&old, rewrite);

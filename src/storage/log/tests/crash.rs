@@ -1,4 +1,4 @@
-//! WAL-1, WAL-2, WAL-4: the machine dies at every step of appending, committing, syncing and rolling.
+//! WAL-1, WAL-2, WAL-4: crashes at every step of appending, committing, syncing and rolling.
 
 use super::*;
 use crate::storage::disk::{CrashEffect, RealDisk};
@@ -67,7 +67,7 @@ fn check_images(context: &str, progress: Progress, below: &MemoryDisk, always: b
 }
 
 #[test]
-fn a_crash_at_any_step_leaves_a_prefix_that_holds_what_was_promised() {
+fn crash_keeps_durable_prefix() {
     for policy in POLICIES {
         let scenario = |disk| append_until_crash(disk, policy, 40);
         crash_everywhere(&MemoryDisk::new(), scenario, |context, progress, below, _| {
@@ -77,7 +77,7 @@ fn a_crash_at_any_step_leaves_a_prefix_that_holds_what_was_promised() {
 }
 
 #[test]
-fn a_crash_at_any_step_after_a_restart_does_too() {
+fn crash_after_restart_keeps_durable_prefix() {
     let start = durable(&written(20, SEGMENT, &[9]));
     crash_everywhere(
         &start,
@@ -91,7 +91,7 @@ fn a_crash_at_any_step_after_a_restart_does_too() {
 }
 
 #[test]
-fn torn_and_garbage_tails_are_cut() {
+fn torn_and_garbage_tails_are_truncated() {
     for seed in 0..6 {
         let mut random = random_stream(seed);
         let mut torn = 0;
@@ -110,9 +110,9 @@ fn torn_and_garbage_tails_are_cut() {
     }
 }
 
-/// The same on files of the operating system, cut by the wrapper's own account.
+/// Uses real files. `FaultyDisk` tracks the synced bytes and tears the rest.
 #[test]
-fn torn_real_files_are_cut_too() {
+fn torn_real_files_are_truncated() {
     let mut random = random_stream(1);
     for (round, policy) in POLICIES.into_iter().cycle().take(12).enumerate() {
         let directory = tempfile::tempdir().unwrap();

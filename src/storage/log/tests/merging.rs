@@ -1,4 +1,4 @@
-//! Merging: what is kept stays readable throughout, and a crash leaves the inputs or the output.
+//! Tests for merging segments. Kept records stay readable throughout. A crash leaves either the inputs or the output.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ fn small() -> LogOptions {
 }
 
 #[test]
-fn a_merge_keeps_records_with_their_numbers_in_their_order() {
+fn merge_preserves_sequence_numbers_and_order() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     let all = closed(&log);
@@ -88,8 +88,9 @@ fn a_merge_keeps_records_with_their_numbers_in_their_order() {
     }
 }
 
+/// A follower reads each written record once. After a merge it starts again from the beginning.
 #[test]
-fn a_follower_reads_each_written_record_once_and_begins_again_after_a_merge() {
+fn follower_resumes_until_merge() {
     let disk = written(60, 400, &[]);
     let (log, ..) = open(&disk, small()).unwrap();
     let mut follower = LogFollower::default();
@@ -111,7 +112,7 @@ fn a_follower_reads_each_written_record_once_and_begins_again_after_a_merge() {
 }
 
 #[test]
-fn a_stale_location_never_reads_another_record() {
+fn stale_location_returns_error() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     let mut stale: Vec<Location> = Vec::new();
@@ -128,7 +129,7 @@ fn a_stale_location_never_reads_another_record() {
 }
 
 #[test]
-fn merged_segments_are_merged_again_down_to_nothing() {
+fn repeated_merges_can_empty_segment() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     let active = log.segments().last().unwrap().segment;
@@ -145,7 +146,7 @@ fn merged_segments_are_merged_again_down_to_nothing() {
 }
 
 #[test]
-fn a_merge_left_unfinished_leaves_no_trace() {
+fn abandoned_merge_leaves_no_trace() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     for _ in 0..2 {
@@ -162,7 +163,7 @@ fn a_merge_left_unfinished_leaves_no_trace() {
 }
 
 #[test]
-fn appends_go_on_during_a_merge() {
+fn appends_continue_during_merge() {
     let disk = written(60, 400, &[]);
     let (log, ..) = open(&disk, small()).unwrap();
     let mut merge = log.start_merge(&closed(&log)).unwrap();
@@ -185,7 +186,7 @@ fn appends_go_on_during_a_merge() {
 
 #[test]
 #[should_panic(expected = "cannot be merged")]
-fn the_active_segment_is_not_merged() {
+fn merging_active_segment_panics() {
     let (log, ..) = open(&written(60, 400, &[]), small()).unwrap();
     let all: Vec<u32> = log.segments().iter().map(|info| info.segment).collect();
     let _ = log.start_merge(&all);
@@ -193,14 +194,14 @@ fn the_active_segment_is_not_merged() {
 
 #[test]
 #[should_panic(expected = "cannot be merged")]
-fn segments_apart_are_not_merged() {
+fn merging_non_adjacent_segments_panics() {
     let (log, ..) = open(&written(60, 400, &[]), small()).unwrap();
     let all = closed(&log);
     let _ = log.start_merge(&[all[0], all[2]]);
 }
 
 #[test]
-fn a_full_disk_stops_a_merge_and_not_the_log() {
+fn full_disk_fails_merge_not_log() {
     let below = written(60, 400, &[]);
     let faulty = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
     let (log, _, replayed) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, small()).unwrap();
@@ -214,7 +215,7 @@ fn a_full_disk_stops_a_merge_and_not_the_log() {
 }
 
 #[test]
-fn a_damaged_record_stops_a_merge_that_is_to_keep_it_and_no_other() {
+fn damaged_record_fails_merge_only_if_kept() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     let name = "node1/00000000000000000001.wal";
@@ -239,9 +240,9 @@ fn a_damaged_record_stops_a_merge_that_is_to_keep_it_and_no_other() {
     assert!(again.iter().map(|(_, record)| record).eq(kept.map(|(_, record)| record)));
 }
 
-/// Records longer than what is read at once, and some that lie further apart.
+/// Some records are longer than the read buffer, and some are far apart.
 #[test]
-fn records_of_any_length_and_distance_are_kept() {
+fn merge_copies_large_and_sparse_records() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
     let append = |length: usize| {
@@ -264,10 +265,10 @@ fn records_of_any_length_and_distance_are_kept() {
     assert_eq!(after, before);
 }
 
-/// WAL-2, WAL-4 and design section 6: at each step of a merge, and then of the recovery from it, the inputs or the
-/// output are there, whole.
+/// WAL-2, WAL-4 and design section 6: crashes at each step of a merge and of its recovery. Either the inputs or the
+/// output remain, complete.
 #[test]
-fn a_crash_at_any_step_leaves_the_inputs_or_the_output() {
+fn merge_is_atomic_across_crashes() {
     let start = durable(&written(40, 400, &[]));
     let all: Vec<Record> = open(&start, small()).unwrap().2.into_iter().map(|(_, record)| record).collect();
     let chosen: Vec<u64> = {
@@ -299,7 +300,7 @@ fn a_crash_at_any_step_leaves_the_inputs_or_the_output() {
 }
 
 #[test]
-fn a_failure_at_the_rename_or_later_fails_the_log() {
+fn error_from_rename_onward_fails_log() {
     let start = written(40, 400, &[]).after_kill();
     let attempt = |crash: Option<u64>| {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(start.after_kill())));

@@ -9,7 +9,7 @@ use super::*;
 use crate::storage::disk::DiskFile;
 
 #[test]
-fn threads_share_commits_and_lose_nothing() {
+fn concurrent_commits_lose_nothing() {
     const THREADS: u64 = 8;
     const EACH: u64 = 500;
     for policy in POLICIES {
@@ -58,9 +58,9 @@ fn threads_share_commits_and_lose_nothing() {
     }
 }
 
-/// Of two syncs at once only one hears of a failure; the other would acknowledge.
+/// If two syncs overlap, only one of them reports a failure. The other would acknowledge lost data.
 #[test]
-fn a_file_is_never_synced_by_two_threads_at_once() {
+fn syncs_never_overlap() {
     let disk = Arc::new(OneSync(MemoryDisk::new()));
     let (log, ..) = open_on(disk, options(SyncPolicy::Interval, 2_000)).unwrap();
     let start = Barrier::new(3);

@@ -1,4 +1,4 @@
-//! Each refusal, reached as it would be in life.
+//! Triggers each recovery error with damaged or misplaced files.
 
 use super::*;
 use crate::storage::disk::SyncFault;
@@ -30,7 +30,7 @@ const THIRD: &str = "00000000000000000003.wal";
 const FIFTH: &str = "00000000000000000005.wal";
 
 #[test]
-fn damage_in_the_middle_names_file_and_offset() {
+fn mid_log_damage_reports_file_and_offset() {
     let disk = written(12, 1 << 20, &[9]);
     let (name, ends) = (segment(&disk, 0), ends(&disk));
     let mut bytes = disk.dump()[&name].clone();
@@ -41,7 +41,7 @@ fn damage_in_the_middle_names_file_and_offset() {
 }
 
 #[test]
-fn a_missing_segment_is_named_by_what_it_held() {
+fn missing_segment_reports_sequence_number() {
     let disk = written(40, 400, &[]);
     for number in 0..3 {
         is_refused("removed", &without_file(&disk, &segment(&disk, number)), "KV-E102");
@@ -52,7 +52,7 @@ fn a_missing_segment_is_named_by_what_it_held() {
 }
 
 #[test]
-fn segments_that_repeat_numbers_are_damage() {
+fn overlapping_segments_are_refused() {
     let disk = planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), 3..=4))]);
     is_refused("overlap", &disk, "KV-E101");
     let disk = planted(&[(FIRST, made(header(1, None), 1..=4)), (THIRD, made(header(3, None), []))]);
@@ -60,7 +60,7 @@ fn segments_that_repeat_numbers_are_damage() {
 }
 
 #[test]
-fn a_segment_under_another_name_is_damage() {
+fn misnamed_segment_is_refused() {
     let disk = planted(&[(FIRST, made(header(1, None), 1..=2)), (THIRD, made(header(5, None), 5..=6))]);
     is_refused("renamed", &disk, "KV-E101");
 }
@@ -88,7 +88,7 @@ fn foreign_files_are_refused() {
 }
 
 #[test]
-fn a_newer_format_is_refused() {
+fn newer_format_is_refused() {
     let mut newer = made(header(1, None), 1..=2);
     newer[8] = 3;
     let disk = planted(&[(FIRST, newer)]);
@@ -98,7 +98,7 @@ fn a_newer_format_is_refused() {
 }
 
 #[test]
-fn another_nodes_file_is_refused() {
+fn log_of_other_node_is_refused() {
     let disk = written(3, 1 << 20, &[]);
     let before = disk.dump();
     let identity = LogIdentity { uid: 7, ..identity() };
@@ -108,9 +108,9 @@ fn another_nodes_file_is_refused() {
     insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, expected 0000000000000007); move it out of the data directory, and put back the file that belongs there");
 }
 
-/// A record of another segment of the same node: the seed tells.
+/// The record is from the same node, but each segment has its own checksum seed.
 #[test]
-fn a_record_of_another_segment_is_no_record() {
+fn record_from_other_segment_is_dropped() {
     let mut bytes = made(header(3, None), []);
     record::encode(&mut bytes, record::seed(UID, 1), 3, 2, Epoch(0), &body(3));
     let disk = planted(&[(FIRST, made(header(1, None), 1..=2)), (THIRD, bytes)]);
@@ -118,9 +118,9 @@ fn a_record_of_another_segment_is_no_record() {
     assert_eq!((replayed.len(), recovered.torn.map(|torn| torn.after)), (2, Some(2)));
 }
 
-/// What is cut may have been many records, or nothing of the kind: it is called a record only where it can be one.
+/// A torn tail may be several records, or garbage. It is reported as one record only if it can be one.
 #[test]
-fn a_torn_end_of_many_records_is_not_called_one() {
+fn torn_tail_distinguishes_single_record() {
     let whole = made(header(1, None), 1..=2).len();
     let mut first_gone = made(header(1, None), 1..=5);
     let length = made(header(1, None), 1..=3).len() - whole;
@@ -140,8 +140,9 @@ fn a_torn_end_of_many_records_is_not_called_one() {
     }
 }
 
+/// Recovery validates a merged segment before it removes the inputs.
 #[test]
-fn a_bad_merged_segment_is_refused_before_its_inputs_are_removed() {
+fn damaged_merged_segment_is_refused() {
     let good = made(header(1, Some(4)), [2, 3]);
     let second = made(header(3, None), 3..=4);
     let third = made(header(5, None), 5..=6);
@@ -177,7 +178,7 @@ fn a_bad_merged_segment_is_refused_before_its_inputs_are_removed() {
 }
 
 #[test]
-fn a_merged_segment_takes_no_appends_after_reopening() {
+fn reopen_never_appends_to_merged_segment() {
     let disk = planted(&[(FIRST, made(header(1, Some(4)), [2, 3]))]);
     let (log, recovered, _) = open(&disk, one_segment()).unwrap();
     assert_eq!(recovered.last_sequence, 4);
@@ -188,9 +189,10 @@ fn a_merged_segment_takes_no_appends_after_reopening() {
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5]));
 }
 
-/// A whole record with the right checksum and a body that makes no sense was written so, and is never cut.
+/// A complete record with a valid checksum is not torn. An invalid body is therefore damage, even at the end of the
+/// log.
 #[test]
-fn a_record_that_makes_no_sense_is_damage_even_at_the_end() {
+fn invalid_last_record_is_refused() {
     let mut bytes = made(header(1, None), 1..=2);
     let start = bytes.len();
     record::encode(
@@ -207,7 +209,7 @@ fn a_record_that_makes_no_sense_is_damage_even_at_the_end() {
 }
 
 #[test]
-fn stale_temporaries_are_removed() {
+fn stale_temp_files_are_removed() {
     let disk = written(3, 1 << 20, &[]);
     for name in ["00000000000000000001.tmp", "00000000000000000009.tmp"] {
         disk.plant(&format!("node1/{name}"), b"anything");
@@ -222,7 +224,7 @@ fn stale_temporaries_are_removed() {
 }
 
 #[test]
-fn a_disk_that_cannot_write_is_told_at_open() {
+fn unwritable_disk_fails_open() {
     for (room, sync, code) in [
         (Some(10), SyncFault::None, "KV-E120"),
         (None, SyncFault::Always, "KV-E121"),

@@ -1,4 +1,4 @@
-//! `--recover prefix`: nothing is deleted, the loss is noted, and a crash in between changes neither.
+//! Tests for `--recover prefix`. It deletes nothing and records the data loss, even if it crashes.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ fn first_of(name: &str) -> u64 {
 }
 
 #[test]
-fn the_good_prefix_is_kept_and_the_rest_set_aside() {
+fn keeps_prefix_and_moves_rest_aside() {
     for number in 0..3 {
         let (disk, good) = damaged(40, number);
         let (before, bad) = (disk.dump(), segment(&disk, number));
@@ -60,9 +60,10 @@ fn the_good_prefix_is_kept_and_the_rest_set_aside() {
     }
 }
 
-/// An earlier kvsim marked so that a simulated node had lost its power: what was promised is synced always.
+/// An earlier kvsim wrote this marker when a simulated node lost power. Ballots are always synced, so the ballot is not
+/// reset.
 #[test]
-fn a_marked_power_loss_takes_no_promise() {
+fn power_loss_marker_keeps_ballot() {
     let disk = written(10, 400, &[]);
     disk.create("node1/RECOVERING").unwrap();
     let (_, _, replayed) = open(&disk, recover_prefix()).unwrap();
@@ -71,7 +72,7 @@ fn a_marked_power_loss_takes_no_promise() {
 }
 
 #[test]
-fn a_sound_log_is_left_alone() {
+fn intact_log_is_unchanged() {
     let disk = written(40, 400, &[]);
     let before = disk.dump();
     let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
@@ -80,7 +81,7 @@ fn a_sound_log_is_left_alone() {
 }
 
 #[test]
-fn a_bad_header_sets_the_whole_file_aside() {
+fn damaged_header_moves_whole_segment_aside() {
     for number in [0, 2] {
         let disk = written(40, 400, &[]);
         let name = segment(&disk, number);
@@ -99,7 +100,7 @@ fn a_bad_header_sets_the_whole_file_aside() {
 }
 
 #[test]
-fn a_gap_sets_what_follows_aside() {
+fn gap_moves_later_segments_aside() {
     let disk = written(40, 400, &[]);
     let (missing, next) = (segment(&disk, 1), segment(&disk, 2));
     let disk = without_file(&disk, &missing);
@@ -108,8 +109,9 @@ fn a_gap_sets_what_follows_aside() {
     assert_eq!(recovered.set_aside, Some(format!("{next}.damaged-1")));
 }
 
+/// The sequence numbers that the merged segment covered are not reused.
 #[test]
-fn damage_in_a_merged_segment_keeps_what_precedes_it_and_gives_no_number_twice() {
+fn damaged_merged_segment_keeps_prefix() {
     let disk = written(40, 400, &[]);
     let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
     let closed: Vec<u32> = log.segments().iter().filter(|info| info.closed).map(|info| info.segment).collect();
@@ -129,7 +131,7 @@ fn damage_in_a_merged_segment_keeps_what_precedes_it_and_gives_no_number_twice()
 }
 
 #[test]
-fn each_loss_gets_a_copy_of_its_own() {
+fn repeated_damage_gets_numbered_copies() {
     let (disk, _) = damaged(40, 0);
     let name = segment(&disk, 0);
     for number in 1..4 {
@@ -142,10 +144,10 @@ fn each_loss_gets_a_copy_of_its_own() {
     assert_eq!(disk.dump().keys().filter(|copy| copy.starts_with(&format!("{name}.damaged"))).count(), 3);
 }
 
-/// A crash at any step: afterwards the log is refused, or recovered with its loss noted, and never opens as sound; and
-/// the bytes that were there before are there still, under one name or another.
+/// After a crash at any step, the log is either refused or opens with its loss recorded. It never opens as intact. The
+/// original bytes remain, possibly under another name.
 #[test]
-fn a_crash_at_any_step_loses_neither_the_data_nor_the_mark() {
+fn crash_keeps_data_and_loss_marker() {
     let bad_header = {
         let disk = durable(&written(18, 400, &[]));
         let name = segment(&disk, 1);

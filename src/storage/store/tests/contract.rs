@@ -1,11 +1,11 @@
-//! What each method promises, one by one.
+//! Tests for the contract of each `Store` method.
 
 use proptest::prelude::*;
 
 use super::*;
 
 #[test]
-fn a_put_is_staged_until_its_commit_and_found_at_once() {
+fn staged_put_is_visible_before_commit() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
     let found = store.version(Epoch(0), &key(1)).unwrap();
@@ -29,7 +29,7 @@ fn a_put_is_staged_until_its_commit_and_found_at_once() {
 }
 
 #[test]
-fn raising_a_floor_to_where_it_is_logs_nothing() {
+fn unchanged_floor_logs_nothing() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     let raise = |time| store.raise_floor(Epoch(0), &[TokenRange::ALL], version(time)).unwrap();
     let first = raise(10);
@@ -38,7 +38,7 @@ fn raising_a_floor_to_where_it_is_logs_nothing() {
 }
 
 #[test]
-fn a_request_of_another_epoch_is_refused_and_told_the_epoch() {
+fn wrong_epoch_is_refused() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
     store.raise_epoch(Epoch(5), b"five", &[], Version::ZERO).unwrap();
@@ -58,7 +58,7 @@ fn a_request_of_another_epoch_is_refused_and_told_the_epoch() {
 }
 
 #[test]
-fn raising_the_epoch_discards_clears_and_is_remembered() {
+fn raise_epoch_discards_clears_and_persists() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     for number in 0..40 {
@@ -86,8 +86,9 @@ fn raising_the_epoch_discards_clears_and_is_remembered() {
     assert!(matches!(put(&store, 0, &entry(31)), PutResult::Applied { known: false, .. }));
 }
 
+/// `put` refuses every new version at or below the floor. `absorb` refuses one only if the key is missing.
 #[test]
-fn below_the_floor_a_put_is_refused_and_what_a_replica_brings_only_for_a_key_not_held() {
+fn floor_refuses_old_versions() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     put(&store, 1, &entry(10));
@@ -111,8 +112,9 @@ fn below_the_floor_a_put_is_refused_and_what_a_replica_brings_only_for_a_key_not
     assert_eq!(restored.newest, Some(version(21)));
 }
 
+/// If the range returns to this node, it must accept the old versions that the other replicas hold.
 #[test]
-fn a_discarded_range_takes_back_what_its_next_owners_hold() {
+fn discard_resets_floor() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(20)).unwrap();
     store.raise_epoch(Epoch(1), b"", &[], version(5)).unwrap();
@@ -123,7 +125,7 @@ fn a_discarded_range_takes_back_what_its_next_owners_hold() {
 }
 
 #[test]
-fn a_promise_refuses_what_is_new_and_takes_what_replicas_hold() {
+fn promise_refuses_put_but_allows_absorb() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     put(&store, 1, &entry(10));
@@ -145,7 +147,7 @@ fn a_promise_refuses_what_is_new_and_takes_what_replicas_hold() {
 }
 
 #[test]
-fn a_tombstone_below_its_floor_is_told_to_nobody() {
+fn tombstone_below_floor_is_hidden() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &tombstone(10));
     put(&store, 2, &tombstone(30));
@@ -165,7 +167,7 @@ fn a_tombstone_below_its_floor_is_told_to_nobody() {
 }
 
 #[test]
-fn a_value_that_others_know_to_be_deleted_goes_and_does_not_come_back() {
+fn drop_deleted_prevents_resurrection() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     put(&store, 1, &entry(10));
@@ -193,7 +195,7 @@ fn a_value_that_others_know_to_be_deleted_goes_and_does_not_come_back() {
 }
 
 #[test]
-fn who_finds_nothing_is_told_below_what_it_was_deleted() {
+fn read_of_missing_key_returns_floor() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     store.raise_floor(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
     put(&store, 1, &entry(30));
@@ -207,7 +209,7 @@ fn who_finds_nothing_is_told_below_what_it_was_deleted() {
 }
 
 #[test]
-fn who_inherits_floors_drops_what_the_donor_would_have_refused() {
+fn inherit_drops_entries_below_donor_floor() {
     let (donor, _) = open(&MemoryDisk::new(), 4_096);
     donor.raise_floor(Epoch(0), &[upper_half()], version(20)).unwrap();
     donor.promise(Epoch(0), &[TokenRange::ALL], version(30)).unwrap();
@@ -235,8 +237,9 @@ fn who_inherits_floors_drops_what_the_donor_would_have_refused() {
     assert_sound(&heir);
 }
 
+/// It returns the position of the previous discard, so the caller still waits for that one.
 #[test]
-fn a_discard_of_nothing_writes_nothing_and_waits_for_the_discard_before() {
+fn empty_discard_logs_nothing() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
     let first = store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
@@ -260,7 +263,7 @@ fn close_is_logged_after_step_back() {
 }
 
 #[test]
-fn notes_are_restored() {
+fn clock_and_recovering_flag_are_restored() {
     let disk = MemoryDisk::new();
     let (store, restored) = open(&disk, 4_096);
     assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(0), false, None));
@@ -282,7 +285,7 @@ fn notes_are_restored() {
 }
 
 #[test]
-fn a_clearing_counts_as_the_newest_version() {
+fn clear_counts_as_newest_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     store.raise_epoch(Epoch(1), b"", &[], version(99)).unwrap();
@@ -292,7 +295,7 @@ fn a_clearing_counts_as_the_newest_version() {
 }
 
 #[test]
-fn reads_are_hits_and_misses_and_a_repair_replaces_the_cached_value() {
+fn cache_counts_reads_and_follows_writes() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     for number in 0..6 {
         commit(&store, put(&store, number, &entry(10)));
@@ -315,7 +318,7 @@ fn reads_are_hits_and_misses_and_a_repair_replaces_the_cached_value() {
 }
 
 #[test]
-fn an_expiry_is_kept_with_its_version() {
+fn expiry_survives_restart() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     let expiring = Entry { expires: Some(Time(99)), ..entry(10) };
@@ -326,8 +329,9 @@ fn an_expiry_is_kept_with_its_version() {
     assert_eq!(store.peek(&key(1)).unwrap(), Some(expiring));
 }
 
+/// A page holds at least one key, even if that key exceeds the byte limit.
 #[test]
-fn a_page_ends_at_its_bytes_but_not_before_one_key() {
+fn page_respects_byte_and_key_limits() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
     for number in 0..10 {
         put(&store, number, &Entry { value: Some(value(number, 1_000)), ..entry(10) });
@@ -357,7 +361,7 @@ fn a_page_ends_at_its_bytes_but_not_before_one_key() {
 }
 
 #[test]
-fn a_failed_log_refuses_puts_and_tells_why() {
+fn failed_log_refuses_writes() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(4_096)).unwrap();
     commit(&store, put(&store, 1, &entry(10)));
@@ -373,7 +377,7 @@ fn a_failed_log_refuses_puts_and_tells_why() {
 }
 
 #[test]
-fn verify_names_what_is_wrong() {
+fn verify_reports_each_inconsistency() {
     type Damage = fn(&Store);
     let damages: [(&str, Damage); 10] = [
         ("the table lacks", |store| {
@@ -432,9 +436,10 @@ fn versions() -> impl Strategy<Value = Vec<(u64, Entry)>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// KV-8, KV-9 and the tie rule: the order of arrival, repetitions, crashes and cache do not matter.
+    /// KV-8, KV-9 and the tie rule: merging versions is commutative, associative and idempotent. Restarts and the cache
+    /// size do not change the result.
     #[test]
-    fn merging_versions_is_commutative_associative_and_idempotent(
+    fn puts_converge_in_any_order(
         (versions, shuffled) in versions().prop_flat_map(|versions| {
             let twice: Vec<_> = versions.iter().chain(&versions).cloned().collect();
             (Just(versions), Just(twice).prop_shuffle())

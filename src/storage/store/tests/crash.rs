@@ -1,4 +1,4 @@
-//! The machine dying at every step of a merge, and of what comes before it.
+//! Tests for crashes and disk faults at every step of a merge.
 
 use super::*;
 use crate::storage::disk::CrashEffect;
@@ -34,7 +34,7 @@ fn without_droppable(contents: Vec<(Key, Entry)>) -> Vec<(Key, Entry)> {
 }
 
 #[test]
-fn a_merge_survives_a_crash_at_every_step() {
+fn merge_survives_crash_at_every_step() {
     let mut merged_whole = 0;
     for effect in [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole] {
         for step in 0.. {
@@ -78,7 +78,7 @@ fn a_merge_survives_a_crash_at_every_step() {
 }
 
 #[test]
-fn a_failing_sync_or_a_full_disk_in_a_merge_loses_nothing() {
+fn disk_fault_during_merge_loses_nothing() {
     for step in 0..40 {
         let memory = MemoryDisk::new();
         let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));

@@ -1,4 +1,4 @@
-//! What a merge leaves out, and what it must not.
+//! Tests for the records that a merge drops and the records that it must keep.
 
 use super::*;
 
@@ -36,7 +36,7 @@ fn reopened(disk: &MemoryDisk) -> Store {
 const SEGMENT: u32 = 1_024;
 
 #[test]
-fn merging_keeps_the_newest_versions_and_gives_back_the_rest() {
+fn merge_keeps_only_newest_versions() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..400 {
@@ -57,7 +57,7 @@ fn merging_keeps_the_newest_versions_and_gives_back_the_rest() {
 }
 
 #[test]
-fn a_step_of_a_merge_is_bounded_and_others_write_in_between() {
+fn merge_steps_interleave_with_writes() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 1 << 20);
     for time in 1..24_000 {
@@ -83,10 +83,10 @@ fn a_step_of_a_merge_is_bounded_and_others_write_in_between() {
     assert_eq!(contents(&store), before);
 }
 
-/// B10. A tombstone below its floor in a run that does not begin at the oldest segment: the value it deletes may be in
-/// an older one.
+/// B10. The tombstone is below its floor, but the merge does not include the oldest segment. The deleted value may
+/// still be there.
 #[test]
-fn a_tombstone_outlives_a_merge_without_the_oldest_segment() {
+fn partial_merge_keeps_tombstone() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     commit(&store, put(&store, 0, &entry(5)));
@@ -107,9 +107,9 @@ fn a_tombstone_outlives_a_merge_without_the_oldest_segment() {
     assert_eq!((get(&store, 0), store.stats().tombstones), (None, 1), "deleted, and back again");
 }
 
-/// A tombstone that a merge is about to drop, and that a new version replaces first.
+/// A new version replaces a tombstone that the running merge is about to drop.
 #[test]
-fn a_version_that_replaces_a_tombstone_during_its_merge_stays() {
+fn put_over_tombstone_survives_merge() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 1 << 18);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
@@ -142,9 +142,9 @@ fn a_version_that_replaces_a_tombstone_during_its_merge_stays() {
     assert_eq!((get(&store, 5_999), store.stats().keys), (None, 3_000));
 }
 
-/// The same of a discard.
+/// The merge does not include the oldest segment. The discarded value may still be there.
 #[test]
-fn a_discard_outlives_a_merge_without_the_oldest_segment() {
+fn partial_merge_keeps_discard() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     commit(&store, put(&store, 0, &entry(5)));
@@ -161,8 +161,9 @@ fn a_discard_outlives_a_merge_without_the_oldest_segment() {
     assert_eq!(get(&reopened(&disk), 0), None);
 }
 
+/// A tombstone is purged only by a merge that includes the oldest segment.
 #[test]
-fn a_tombstone_below_its_floor_goes_with_the_oldest_segment() {
+fn merge_purges_tombstones_below_floor() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..100 {
@@ -191,7 +192,7 @@ fn a_tombstone_below_its_floor_goes_with_the_oldest_segment() {
 }
 
 #[test]
-fn of_control_records_only_what_counts_is_kept() {
+fn merge_drops_obsolete_control_records() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4 * SEGMENT);
     for epoch in 1..6 {
@@ -249,7 +250,7 @@ fn controls(store: &Store) -> [usize; 5] {
 
 /// A floor whose range was discarded in part is kept for the rest, and then the discard must be kept too.
 #[test]
-fn a_kept_floor_does_not_reach_into_what_was_discarded_behind_it() {
+fn merge_does_not_restore_discarded_floor() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
@@ -265,9 +266,9 @@ fn a_kept_floor_does_not_reach_into_what_was_discarded_behind_it() {
     assert_sound(&store);
 }
 
-/// What made garbage of a record must be durable before the record goes.
+/// A merge may drop a record only after the record that supersedes it is durable.
 #[test]
-fn a_power_loss_after_a_merge_goes_back_to_no_less_than_was_synced() {
+fn power_loss_after_merge_keeps_synced_keys() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for number in 0..12 {
@@ -287,9 +288,10 @@ fn a_power_loss_after_a_merge_goes_back_to_no_less_than_was_synced() {
     }
 }
 
-/// B12: versions given once must not be given again by a session that resumes after the newest it finds.
+/// B12: a session resumes after the newest version in the log. It must not reuse a version whose record a merge has
+/// dropped.
 #[test]
-fn the_newest_version_is_not_forgotten_with_its_version() {
+fn merge_keeps_clock_of_discarded_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     put(&store, 0, &entry(900_000));
@@ -302,9 +304,10 @@ fn the_newest_version_is_not_forgotten_with_its_version() {
     assert_eq!(restored.clock, Time(900_000));
 }
 
-/// The same where the version is discarded at the end of a merge, when its copy is written and not yet in the table.
+/// The newest version is discarded at the end of a merge, when its copy is written but not yet in the table. The clock
+/// must still be restored.
 #[test]
-fn the_newest_version_outlives_a_version_discarded_as_a_merge_ends() {
+fn discard_racing_merge_keeps_clock() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     let range = |number| TokenRange { first: key(number).token(), last: key(number).token() };
@@ -336,7 +339,7 @@ fn the_newest_version_outlives_a_version_discarded_as_a_merge_ends() {
 }
 
 #[test]
-fn a_merge_that_fails_leaves_everything_and_is_not_tried_again_at_once() {
+fn failed_merge_keeps_data_and_backs_off() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SEGMENT)).unwrap();
     for time in 1..200 {
@@ -357,7 +360,7 @@ fn a_merge_that_fails_leaves_everything_and_is_not_tried_again_at_once() {
 }
 
 #[test]
-fn floors_that_were_raised_over_are_garbage() {
+fn merge_drops_superseded_floors() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..200 {
@@ -372,7 +375,7 @@ fn floors_that_were_raised_over_are_garbage() {
 }
 
 #[test]
-fn a_value_below_the_floor_is_kept_until_it_expires() {
+fn merge_keeps_unexpired_value_below_floor() {
     let (store, _) = open(&MemoryDisk::new(), SEGMENT);
     let expiring = Entry { expires: Some(Time(51)), ..entry(5) };
     commit(&store, put(&store, 0, &expiring));
@@ -383,7 +386,7 @@ fn a_value_below_the_floor_is_kept_until_it_expires() {
 }
 
 #[test]
-fn a_segment_can_be_closed_early() {
+fn close_segment_starts_new_segment() {
     let (store, _) = open(&MemoryDisk::new(), SEGMENT);
     live(&store, 0);
     store.close_segment();

@@ -1,4 +1,4 @@
-//! Random histories, crashes among them, against the store in its plainest form.
+//! Runs random histories, including crashes, against a simple model of the store.
 
 use std::collections::BTreeMap;
 
@@ -410,8 +410,9 @@ impl Machine {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
+    /// The histories include merges, kills and power losses.
     #[test]
-    fn a_store_is_the_plain_one_through_crashes_and_merges(actions in prop::collection::vec(action(), 0..250)) {
+    fn store_matches_model(actions in prop::collection::vec(action(), 0..250)) {
         let mut machine = Machine::new();
         for action in actions {
             machine.apply(action);

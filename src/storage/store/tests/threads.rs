@@ -1,4 +1,4 @@
-//! Many threads at once on few keys and tiny segments; what they left is then read again.
+//! Runs many threads on few keys and tiny segments, then checks the log that they wrote.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
@@ -50,7 +50,7 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
 }
 
 #[test]
-fn versions_never_fall_under_threads_and_merges() {
+fn versions_are_monotonic_under_concurrent_merges() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     let reads = AtomicUsize::new(0);
@@ -68,8 +68,9 @@ fn versions_never_fall_under_threads_and_merges() {
     assert_eq!(contents(&store), before);
 }
 
+/// Epoch changes, discards and floors race with puts, reads and merges.
 #[test]
-fn epochs_discards_and_floors_race_with_everything_and_the_log_agrees() {
+fn log_matches_table_after_concurrent_operations() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     run(&store, |thread, random, step| {
@@ -98,9 +99,9 @@ fn epochs_discards_and_floors_race_with_everything_and_the_log_agrees() {
     assert_sound(&store);
 }
 
-/// The fence: once an epoch is raised, nothing of an older one is applied.
+/// After an epoch is raised, no put of an older epoch is applied.
 #[test]
-fn no_put_lands_under_an_old_epoch_after_the_raise() {
+fn raise_epoch_fences_concurrent_puts() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
     let (stop, puts) = (AtomicBool::new(false), AtomicUsize::new(0));
     std::thread::scope(|scope| {
@@ -141,10 +142,10 @@ fn no_put_lands_under_an_old_epoch_after_the_raise() {
     assert_sound(&store);
 }
 
-/// A discard is logged shard by shard: a record in advance for a shard that still takes puts would, in a replay, spare
-/// the puts that the discard then drops.
+/// A shard accepts puts until the discard reaches it. If the record for that shard were logged earlier, a replay would
+/// keep puts that the discard dropped.
 #[test]
-fn a_discard_is_not_logged_before_it_is_done() {
+fn discard_is_logged_shard_by_shard() {
     let (store, _) = open(&MemoryDisk::new(), 1 << 20);
     for number in 0..KEYS {
         put(&store, number, &entry(10));

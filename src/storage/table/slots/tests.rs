@@ -71,7 +71,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn slots_are_a_map(actions in prop::collection::vec(action(), 0..200)) {
+    fn slots_match_btree_map(actions in prop::collection::vec(action(), 0..200)) {
         let keys = crowded();
         let (mut slots, mut naive) = (Slots::default(), BTreeMap::new());
         for action in actions {
@@ -101,7 +101,7 @@ proptest! {
 }
 
 #[test]
-fn the_prefetched_address_is_where_the_key_is() {
+fn prefetch_address_finds_most_keys() {
     let addresses = LineAddresses::new(3);
     let mut slots = Slots::new(addresses.clone(), 1);
     let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
@@ -118,9 +118,9 @@ fn the_prefetched_address_is_where_the_key_is() {
     assert!(addresses.address(0, 7).is_null() && addresses.address(2, 7).is_null(), "those of other shards");
 }
 
-/// But not for a few that go and come again.
+/// Removing and reinserting a few keys does not resize the buckets.
 #[test]
-fn buckets_go_with_their_keys() {
+fn buckets_shrink_after_removals() {
     let mut slots = Slots::default();
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };

@@ -2,7 +2,7 @@ use super::*;
 use crate::tools::benchmark::tests::settings;
 
 #[test]
-fn a_value_is_that_of_its_key_and_round() {
+fn value_encodes_key_and_round() {
     for value_bytes in [8, 9, 100, 5_000] {
         let data = Dataset::new(&Settings { value_bytes, keys: 60, ..settings() });
         let mut value = Vec::new();
@@ -27,7 +27,7 @@ fn short_values_have_no_round() {
 }
 
 #[test]
-fn every_flipped_byte_every_length_and_no_value_is_found() {
+fn corrupt_or_missing_value_is_detected() {
     let data = Dataset::new(&settings());
     let mut value = Vec::new();
     data.fill(2, 9, &mut value);
@@ -41,7 +41,7 @@ fn every_flipped_byte_every_length_and_no_value_is_found() {
 }
 
 #[test]
-fn keys_and_their_order() {
+fn key_order_is_deterministic_per_thread() {
     let data = Dataset::new(&Settings { keys: 200, ..settings() });
     assert_eq!((data.key(0), data.key(199)), (&b"key:000000000000"[..], &b"key:000000000199"[..]));
     let chosen = |thread| {

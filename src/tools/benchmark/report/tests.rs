@@ -16,7 +16,7 @@ fn page(style: TextStyle) -> String {
 }
 
 #[test]
-fn the_table_names_units_and_engines() {
+fn table_shows_units_and_engines() {
     let expected = "\
 5 nodes in one process, 3 replicas, quorum 2; 100 keys, 100-byte values
 
@@ -41,7 +41,7 @@ recovery       1,545,595       -       -  log records read at startup
 }
 
 #[test]
-fn a_narrow_window_loses_nothing() {
+fn narrow_terminal_keeps_figures_and_notes() {
     let page = page(TextStyle { terminal: true, color: false, width: 40 });
     assert!(page.lines().all(|line| line.len() <= 40), "{page}");
     assert!(page.contains("\nread           1,545,595    1.50     250\n"), "{page}");

@@ -30,7 +30,7 @@ fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) ->
 }
 
 #[test]
-fn the_operations_are_shared_out_and_each_call_is_measured() {
+fn operations_are_split_across_workers() {
     let mut counters = counters(u64::MAX);
     let measured = measured(&mut counters, 1_000, 64, false);
     assert_eq!((measured.ops, measured.failures.count), (1_000, 0));
@@ -41,14 +41,14 @@ fn the_operations_are_shared_out_and_each_call_is_measured() {
 }
 
 #[test]
-fn what_fails_is_counted_and_is_no_operation() {
+fn failed_calls_are_counted_separately() {
     let measured = measured(&mut counters(10), 300, 1, false);
     assert_eq!((measured.ops, measured.calls.len()), (270, 270));
     assert_eq!((measured.failures.count, measured.failures.first), (30, Some("call 10".to_owned())));
 }
 
 #[test]
-fn a_thread_gives_up_when_everything_fails() {
+fn worker_stops_after_max_failures() {
     let mut counters = counters(1);
     let measured = measured(&mut counters, 1_000_000, 1, false);
     assert_eq!((measured.ops, measured.failures.count), (0, 6 * MAX_FAILURES));
@@ -64,7 +64,7 @@ fn setup_counts_against_the_duration() {
 }
 
 #[test]
-fn a_duration_ends_by_the_clock() {
+fn timed_run_ends_at_deadline() {
     let length = RunLength::Time(Duration::from_secs(2)).share(1, 3);
     assert_eq!(length.next_batch(64, u64::MAX, Duration::from_secs(1)), Some(64));
     assert_eq!(length.next_batch(64, 0, Duration::from_secs(2)), None);
@@ -72,7 +72,7 @@ fn a_duration_ends_by_the_clock() {
 }
 
 #[test]
-fn nothing_is_asked_once_it_is_stopped() {
+fn stopped_run_makes_no_calls() {
     let mut counters = counters(1);
     assert_eq!(measured(&mut counters, 1_000, 1, true).ops, 0);
     assert!(counters.iter().all(|counter| counter.calls == 0));

@@ -39,7 +39,7 @@ fn computed_shares_and_moves_agree_with_lookups() {
 }
 
 #[test]
-fn random_rings_are_like_real_rings_with_other_names() {
+fn random_rings_match_real_rings() {
     for copies in [1, 3] {
         let mut layout = NodeLayout::numbered(5).with(None, 3.0);
         let drawn = with_seed(1, |context| RandomRings::draw(context, &layout, 2, copies, 4_000)).unwrap();
@@ -77,8 +77,9 @@ fn durability_remark_needs_spare_nodes() {
     assert_eq!(["--nodes 4", "--nodes 5", "--nodes 5 --replicas 1"].map(says_so), [false, true, false]);
 }
 
+/// A node holds at most one copy of each key, whatever its weight.
 #[test]
-fn weight_above_one_copy_of_every_key_is_named() {
+fn headline_reports_excessive_weight() {
     let says_so = |flags: &str| ask(&format!("balance --vnodes 16 {flags}")).unwrap().headline.contains("heaviest");
     assert!(says_so("--nodes 4 --weights 10") && says_so("--nodes 3 --weights 2"));
     assert!(!says_so("--nodes 3") && !says_so("--nodes 2") && !says_so("--nodes 8 --weights 2"));
@@ -106,7 +107,7 @@ fn balance_agrees_with_show() {
 }
 
 #[test]
-fn zipfian_keys_count_by_rank_on_any_number_of_threads() {
+fn zipfian_shares_match_on_any_thread_count() {
     let (ring, mut amounts) = (NaiveRing::new(&NodeLayout::numbered(3).members(4), 1), [0.0; 3]);
     for number in 0..9_000 {
         let token = Key::new(format!("key:{number:012}").as_bytes()).unwrap().token();
@@ -124,7 +125,7 @@ fn zipfian_keys_count_by_rank_on_any_number_of_threads() {
 }
 
 #[test]
-fn own_keys_are_where_the_cluster_has_them() {
+fn file_and_session_keys_match_primaries() {
     let (cluster, file) = (session(), tempfile::NamedTempFile::new().unwrap());
     let line = format!("balance --replicas 1 --vnodes 8 --keys 'file:{}'", file.path().display());
     let lines = (0..200).map(|number| format!("k{number}{}", ["\n\n", "\r\n", "\tvalue\n"][number % 3]));
@@ -146,7 +147,7 @@ fn load_is_relative_to_weight() {
 }
 
 #[test]
-fn memory_is_counted_and_lookups_are_timed_on_request() {
+fn reports_memory_and_lookup_time() {
     let costs = &ask("balance --nodes 1 --vnodes 4 --replicas 1 --time").unwrap().tables[1];
     assert_eq!(cells(costs, "memory_bytes"), [4 * 44, 0, 16, 2 * 65_537]);
     assert!(numbers(costs, "lookup_us").iter().all(|time| *time > 0.0));
@@ -154,7 +155,7 @@ fn memory_is_counted_and_lookups_are_timed_on_request() {
 }
 
 #[test]
-fn rendezvous_is_left_out_where_it_would_take_long() {
+fn rendezvous_is_skipped_for_large_inputs() {
     let (layout, keys) = (NodeLayout::numbered(10_000), KeySource::Session(vec![0; 250_000]));
     let (mut cases, mut remarks) = (vec![BalanceCase::new(&layout, HashScheme::Rendezvous)], Vec::new());
     with_seed(1, |context| count_keys(context, &keys, &mut cases, &mut remarks)).unwrap();
@@ -162,7 +163,7 @@ fn rendezvous_is_left_out_where_it_would_take_long() {
 }
 
 #[test]
-fn wrong_flags_are_refused() {
+fn invalid_flags_are_rejected() {
     assert_refused("balance --nodes 2 --weights 1,2,3", "more weights than nodes");
     assert_refused("balance --weights 0", "not a list of weights");
     assert_refused("balance --keys 0", "not a number from 1");
@@ -173,7 +174,7 @@ fn wrong_flags_are_refused() {
 }
 
 #[test]
-fn more_virtual_nodes_are_advised_only_for_uniform_keys() {
+fn vnode_advice_needs_uniform_keys() {
     let advises = |flags| ask(&format!("balance --nodes 4 --vnodes 4 {flags}")).unwrap().headline.contains("halve");
     assert_eq!(["", "--keys 10", "--keys 1k --zipf 1"].map(advises), [true, false, false]);
 }

@@ -11,8 +11,9 @@ fn table(flags: &str) -> FigureTable {
     ask(&format!("durability {flags}")).unwrap().tables.remove(0)
 }
 
+/// The probability is the share of all sets of dead nodes that contain every replica of some range.
 #[test]
-fn the_chance_is_the_share_of_failures_that_cover_a_range_of_the_ring() {
+fn loss_probability_matches_brute_force() {
     let ring = crate::ring::Ring::new(&NodeLayout::numbered(10).members(2), 3);
     let loses =
         |dead: &u32| ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(|node| dead & (1 << node.0) != 0));
@@ -21,7 +22,7 @@ fn the_chance_is_the_share_of_failures_that_cover_a_range_of_the_ring() {
 }
 
 #[test]
-fn the_session_gives_the_defaults() {
+fn defaults_come_from_session() {
     let headline = ask_about(&session(), "durability").headline;
     assert!(headline.starts_with("If 2 of 5 nodes die") && headline.contains("assumes 2 replicas, 8 virtual nodes,"));
 }
@@ -61,7 +62,7 @@ fn formulas_agree_with_enumeration() {
 }
 
 #[test]
-fn sampling_agrees_with_enumeration_within_its_error() {
+fn sampling_agrees_with_enumeration() {
     for sets in [ring(14, 3, 3), ring(14, 8, 5), ReplicaSets::copysets(13, 2, 2, 1)] {
         let curve = with_seed(1, |context| sets.by_sampling(context, 4_000)).unwrap();
         for (dead, exact) in sets.by_enumeration().into_iter().enumerate() {
@@ -74,8 +75,9 @@ fn sampling_agrees_with_enumeration_within_its_error() {
     }
 }
 
+/// Sampling does not round a tiny probability to zero, and does not report a large one as certain.
 #[test]
-fn a_tiny_chance_is_not_zero_and_a_sampled_one_is_not_certain() {
+fn extreme_samples_have_nonzero_error() {
     let rare = table("--nodes 200 --dead 8 --replicas 7 --vnodes 1,2 --trials 1k");
     assert_eq!(cells(&rare, "method"), ["exact", "sampled"]);
     assert_near(numbers(&rare, "loss")[1], numbers(&rare, "sets")[1] * sets::all_dead(7, 8, 200), 0.02);
@@ -84,8 +86,9 @@ fn a_tiny_chance_is_not_zero_and_a_sampled_one_is_not_certain() {
     assert_eq!([numbers(&likely, "loss"), numbers(&likely, "loss_error")], [[1.0], [0.001]]);
 }
 
+/// With three replicas, each permutation of the nodes adds two to the scatter width.
 #[test]
-fn copysets_have_one_shuffle_for_every_two_of_the_width() {
+fn copyset_count_follows_scatter_width() {
     let table = table("--nodes 99 --vnodes 1 --copysets 2,3,6 --trials 1k");
     assert_eq!(cells(&table, "sets"), [99, 33, 66, 99]);
     assert_eq!(cells(&table, "method"), ["exact"; 4]);
@@ -93,7 +96,7 @@ fn copysets_have_one_shuffle_for_every_two_of_the_width() {
 }
 
 #[test]
-fn a_year_agrees_with_failures_played_one_by_one() {
+fn annual_loss_matches_simulated_failures() {
     let (sets, mut rng) = (ring(12, 2, 2), Rng::from_seed(1));
     let mut loses = || {
         let (mut now, mut repaired_at) = (0.0, [0.0; 12]);
@@ -115,14 +118,15 @@ fn a_year_agrees_with_failures_played_one_by_one() {
     assert_near(numbers(&table, "loss_per_year")[0], played, 0.04);
 }
 
+/// Backblaze counts failures in fixed periods, and so misses those that overlap across two periods.
 #[test]
-fn a_year_is_four_times_as_risky_as_backblazes_fixed_periods_say() {
+fn annual_loss_is_four_times_backblaze_figure() {
     let curve: Vec<f64> = (0..=20).map(|dead| f64::from(dead >= 4)).collect();
     assert_near(loss_per_year(&curve, 0.00405, 6.5 / 365.0), 4.0 * 7.354e-12, 0.001);
 }
 
 #[test]
-fn copying_takes_as_long_as_plan_says() {
+fn copy_time_agrees_with_plan() {
     let mut cluster = session();
     cluster.kill("big").unwrap();
     let [plan, risk] = ["plan removenode big", "durability"]
@@ -134,7 +138,7 @@ fn copying_takes_as_long_as_plan_says() {
 }
 
 #[test]
-fn ranking_depends_on_the_wait() {
+fn ranking_depends_on_repair_delay() {
     let year =
         |wait| numbers(&table(&format!("--nodes 100 --vnodes 1,64 --trials 1k --repair {wait}")), "loss_per_year");
     let (at_once, late) = (year("0s"), year("7d"));
@@ -153,7 +157,7 @@ fn keys_without_quorum_are_counted() {
 }
 
 #[test]
-fn extremes_have_answers() {
+fn extreme_inputs_are_answered_or_rejected() {
     let year = |flags| numbers(&table(flags), "loss_per_year")[0];
     assert_near(year("--nodes 1"), 1.0 - libm::exp(-0.05), 1e-9);
     assert_eq!(year("--nodes 5 --failures 0%"), 0.0);
@@ -168,14 +172,14 @@ fn extremes_have_answers() {
 }
 
 #[test]
-fn figures_depend_on_the_seed_and_not_on_threads() {
+fn results_depend_on_seed_not_threads() {
     let loss = |flags| numbers(&table(&format!("--nodes 30 --dead 5 --vnodes 4 --trials 1k {flags}")), "loss");
     assert_eq!(loss("--threads 1"), loss("--threads 3"));
     assert_ne!(loss("--seed 1"), loss("--seed 2"));
 }
 
 #[test]
-fn extreme_chances_are_put_in_words() {
+fn extreme_probabilities_are_readable() {
     let headline = ask("durability --nodes 200 --dead 100 --vnodes 2 --trials 1k").unwrap().headline;
     assert!(headline.contains("is over 99.70 %,"), "{headline}");
     assert_eq!(super::shown((5e-8, None)), "1 in 20.0 million");

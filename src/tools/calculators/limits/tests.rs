@@ -21,7 +21,7 @@ fn each_limit_changes_the_choice() {
 }
 
 #[test]
-fn every_choice_is_possible_or_has_its_reasons() {
+fn rejected_choices_have_reasons() {
     let answer = ask_json(&format!("{WAN} --survive 1 --read-p999 5ms"));
     let rows = answer["rows"].as_array().unwrap();
     assert_eq!(rows.len(), 1 + 4 + 9);
@@ -32,7 +32,7 @@ fn every_choice_is_possible_or_has_its_reasons() {
 
 /// N=2 R=1 W=1 answers with one dead node, but that node may have had the only copy of a write.
 #[test]
-fn surviving_includes_the_data() {
+fn survive_limit_requires_durable_writes() {
     let answer = ask_json("compare --survive 2 --trials 1k");
     let rows = answer["rows"].as_array().unwrap();
     assert!(rows.iter().filter(|row| row["possible"] == true).all(|row| row["n"] == 5 && row["w"] == 3));

@@ -30,7 +30,7 @@ fn plan_agrees_with_addnode_and_removenode() {
 }
 
 #[test]
-fn virtual_nodes_narrow_the_interval_around_one_mean() {
+fn more_vnodes_narrow_interval_around_same_mean() {
     let findings = ask("plan addnode --nodes 12 --vnodes 4,16 --data 2TB --bandwidth 1Gbit/s").unwrap();
     assert!(findings.headline.contains("on average (99 % of rings: "), "{}", findings.headline);
     let (table, fair) = (&findings.tables[0], 3.0 * 2e12 / 13.0);
@@ -49,8 +49,9 @@ fn large_ring_has_only_a_mean() {
     assert!(findings.headline.contains("on average and") && cells(&findings.tables[0], "moved_99")[0].is_null());
 }
 
+/// With no more nodes than replicas, every node holds every key.
 #[test]
-fn with_few_nodes_each_holds_everything() {
+fn small_cluster_moves_all_data_or_none() {
     let moved = |line| numbers(&ask(line).unwrap().tables[0], "moved_bytes");
     assert_eq!(moved("plan addnode --nodes 4 --vnodes 4 --replicas 5 --data 1GB"), [1e9]);
     assert_eq!(moved("plan removenode --nodes 3 --vnodes 4"), [0.0]);

@@ -1,4 +1,4 @@
-//! The model against cases that can be solved by hand, and the simulated cluster against the model.
+//! Tests the staleness model against closed-form cases, and the simulated cluster against the model.
 
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ fn assert_near(found: f64, expected: f64) {
 }
 
 #[test]
-fn each_of_the_four_delays_counts_once() {
+fn each_delay_counts_once() {
     let answer = ask_json("predict --delays 'w=1 a=2 r=4 s=8' --trials 1k --replicas 4");
     assert_eq!(answer["rows"].as_array().unwrap().len(), 16);
     let fields = ["write_p50_ms", "read_p999_ms", "fresh_at_0", "survives_reads", "survives_writes"];
@@ -47,8 +47,9 @@ fn exponential_writes_match_their_formulas() {
     assert_eq!(figure(&answer, (2, 2), "fresh_at_0"), 1.0);
 }
 
+/// With constant delays, stale reads are spread evenly over the 73 ms until the other replicas have the write.
 #[test]
-fn stale_reads_fall_evenly_into_the_time_that_a_write_travels() {
+fn stale_read_age_is_uniform() {
     let answer = ask_json("compare --reads all --preset wan --delays 'w=1 a=1 r=1 s=1' --trials 20k");
     assert_near(figure(&answer, (1, 1), "fresh_at_0"), 1.0 / 3.0);
     assert_near(figure(&answer, (1, 1), "stale_age_p50_ms"), 73.0 * 0.5);
@@ -73,7 +74,8 @@ fn read_strategy_sets_the_tail() {
     }
 }
 
-/// The cluster's metrics time the requests at their coordinators, as the model does. Few of these have a copy.
+/// The cluster's metrics time requests at their coordinators, as the model does. With 12 nodes, few coordinators are
+/// replicas of the key.
 #[test]
 fn compare_agrees_with_clients() {
     for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
@@ -136,7 +138,7 @@ fn headline_admits_no_fault_tolerance() {
 }
 
 #[test]
-fn figures_depend_on_the_seed_and_not_on_threads() {
+fn results_depend_on_seed_not_threads() {
     let rows = |flags| ask_json(&format!("compare --replicas 2 --trials 50k --measure {flags}"));
     let (one, other) = (rows("--threads 1"), rows("--seed 2"));
     assert_eq!(one, rows("--threads 3"));
@@ -144,15 +146,16 @@ fn figures_depend_on_the_seed_and_not_on_threads() {
 }
 
 #[test]
-fn the_cluster_agrees_with_the_model_for_every_preset() {
+fn cluster_matches_model_for_every_preset() {
     for preset in Delays::PRESETS {
         let findings = ask(&format!("compare --preset {preset} --trials 50k --measure")).unwrap();
         assert!(!findings.has_failed, "{preset}: {}", findings.headline);
     }
 }
 
+/// The model sends each request once to all replicas. The comparison must notice a cluster that does not.
 #[test]
-fn a_cluster_that_reads_and_retries_in_its_own_way_differs() {
+fn default_reads_and_retries_differ_from_model() {
     with_context("compare --reads all --preset ymmr --trials 50k", |context| {
         let model = StalenessModel::read(context).unwrap();
         let ranges = allowed_ranges(&model.predict(3, &context.pool).unwrap().of(1, 3), 0.0, 2_000);
@@ -164,7 +167,7 @@ fn a_cluster_that_reads_and_retries_in_its_own_way_differs() {
 }
 
 #[test]
-fn wrong_flags_are_named() {
+fn invalid_flags_are_rejected() {
     for (flags, problem) in [
         ("--preset ssd", "'ssd' is not one of lnkd-ssd"),
         ("--preset wan --latency 1", "give one"),
@@ -184,7 +187,7 @@ fn wrong_flags_are_named() {
 }
 
 #[test]
-fn round_trips_come_out_as_they_were_measured() {
+fn round_trip_file_sets_latencies() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "1\n1 ms\n9\n").unwrap();
     let line = format!("compare --replicas 1 --trials 1k --round-trips '{}'", file.path().display());
@@ -194,7 +197,7 @@ fn round_trips_come_out_as_they_were_measured() {
 }
 
 #[test]
-fn few_trials_claim_few_nines() {
+fn trial_count_limits_reported_precision() {
     for (trials, bound) in [("1k", ">99%"), ("30k", ">99.99%")] {
         let findings = ask(&format!("compare --replicas 2 --latency 1 --trials {trials}")).unwrap();
         assert!(findings.tables[0].rows[0].iter().any(|cell| cell.text == bound), "{trials}");

@@ -17,16 +17,17 @@ fn notices_five_percent(claim: &Claim) -> bool {
 }
 
 #[test]
-fn a_figure_that_is_off_by_five_percent_is_red() {
+fn five_percent_deviation_fails() {
     let claim = |ours| Claim::new("a paper", "a share", "63 %", (ours, 0.0));
     assert!(!judge(&[claim(0.634)]).has_failed && notices_five_percent(&claim(0.634)));
     assert!(judge(&[claim(f64::NAN)]).has_failed);
     assert!(ask("validate nothing").is_err());
 }
 
+/// Each table must also have a figure that would fail if it were off by 5 %.
 #[test]
 #[ignore = "forty million trials: .ci/run runs it"]
-fn all_figures_are_green_and_each_table_notices_five_percent() {
+fn published_figures_are_reproduced() {
     let claims = computed("");
     let distinct: BTreeSet<_> = claims.iter().map(|claim| claim.ours.to_bits()).collect();
     assert_eq!(distinct.len(), claims.len());
@@ -35,8 +36,9 @@ fn all_figures_are_green_and_each_table_notices_five_percent() {
     }
 }
 
+/// The tolerance is three standard errors plus half a unit of the last published digit.
 #[test]
-fn the_tolerance_is_three_standard_errors_and_half_a_digit() {
+fn tolerance_covers_sampling_and_rounding() {
     for (published, standard_error, tolerance) in [("45.5", 1.0, 3.05), ("202", 0.0, 0.5), ("99.99 %", 0.0, 5e-5)] {
         let claim = Claim::new("", "", published, (0.0, standard_error));
         assert!((claim.tolerance() / tolerance - 1.0).abs() < 1e-9, "{published}");

@@ -16,13 +16,13 @@ fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
 }
 
 #[test]
-fn a_campaign_that_did_enough_lacks_nothing() {
+fn gate_passes_at_its_floors() {
     assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..27])), [""; 0]);
     assert_eq!(CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL)), [""; 0]);
 }
 
 #[test]
-fn each_floor_is_named() {
+fn gate_names_each_missed_floor() {
     let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..26]));
     assert_eq!(
         lacks,
@@ -38,8 +38,9 @@ fn each_floor_is_named() {
     assert_eq!(lacks, ["probes: 32 of 33; never hit: torn tail recovered"]);
 }
 
+/// At most one seed in a hundred may end without a leader.
 #[test]
-fn at_most_one_seed_in_a_hundred_ends_without_a_leader() {
+fn gate_limits_leaderless_seeds() {
     let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
     (totals.seeds, totals.stranded) = (2_000, 21);
     assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);

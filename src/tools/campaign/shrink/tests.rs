@@ -26,7 +26,7 @@ fn plan() -> SeedPlan {
 }
 
 #[test]
-fn what_has_nothing_to_do_with_it_is_left_out() {
+fn shrink_removes_irrelevant_steps() {
     let play = fails(|plan| has_kill(plan) && writes(plan) >= 2 && plan.config.nodes >= 3);
     let plan = plan();
     let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
@@ -37,7 +37,7 @@ fn what_has_nothing_to_do_with_it_is_left_out() {
 }
 
 #[test]
-fn another_violation_is_not_taken_for_it() {
+fn shrink_keeps_same_invariant() {
     let play = |plan: &SeedPlan| {
         let what = if writes(plan) > 10 { "KV-1 it is gone" } else { "KV-2 it is not durable" };
         let violation = Violation { what: what.to_owned(), at: Time(0), steps: plan.steps.len() };
@@ -49,15 +49,16 @@ fn another_violation_is_not_taken_for_it() {
 }
 
 #[test]
-fn whoever_wants_it_to_end_is_heard() {
+fn shrink_stops_when_cancelled() {
     let play = fails(|_| true);
     let plan = plan();
     let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| true);
     assert_eq!(small.steps, plan.steps);
 }
 
+/// Shrinking continues until no single step can be removed.
 #[test]
-fn it_goes_on_until_no_single_step_can_go() {
+fn shrink_reaches_minimal_plan() {
     let passes = |times: &[u64]| times.iter().map(|time| PlanStep::Advance(Time(*time))).collect::<Vec<_>>();
     let (all, even): (Vec<u64>, Vec<u64>) = ((0..1_000).collect(), (0..1_000).step_by(2).collect());
     let is_even = |step: &&PlanStep| matches!(step, PlanStep::Advance(time) if time.0 % 2 == 0);

@@ -6,8 +6,9 @@ fn version_at(time: u64, coordinator: u32, counter: u32) -> Version {
     Version { time: Time(time), coordinator: NodeId(coordinator), counter }
 }
 
+/// Versions also rise while the wall clock stands still.
 #[test]
-fn versions_rise_while_time_stands_and_when_it_is_set_back() {
+fn versions_rise_despite_clock_step_back() {
     let clock = ProcessClock::new();
     let first = clock.version_at(Time(1_000));
     let mut last = first;
@@ -21,7 +22,7 @@ fn versions_rise_while_time_stands_and_when_it_is_set_back() {
 }
 
 #[test]
-fn the_next_version_is_above_every_version_seen() {
+fn next_version_exceeds_observed_versions() {
     for seen in [
         version_at(7, 0, 0),
         version_at(7, 0, 4_095),
@@ -37,7 +38,7 @@ fn the_next_version_is_above_every_version_seen() {
 }
 
 #[test]
-fn an_older_version_changes_nothing() {
+fn observing_older_version_is_noop() {
     let clock = ProcessClock::new();
     clock.observe(version_at(100, 0, 5));
     clock.observe(version_at(99, 9, 4_000));
@@ -45,7 +46,7 @@ fn an_older_version_changes_nothing() {
 }
 
 #[test]
-fn time_is_never_behind_a_version() {
+fn time_never_lags_observed_version() {
     let clock = ProcessClock::new();
     let ahead = Time(wall_clock().0 + 3_600_000_000);
     clock.observe(Version { time: ahead, coordinator: NodeId(1), counter: 0 });
@@ -54,7 +55,7 @@ fn time_is_never_behind_a_version() {
 }
 
 #[test]
-fn threads_never_share_a_version() {
+fn versions_are_unique_across_threads() {
     let clock = ProcessClock::new();
     let mut all: Vec<Version> = std::thread::scope(|scope| {
         let workers: Vec<_> =
@@ -77,7 +78,7 @@ fn time_advances_after_step_back() {
 
 /// A thread sleeps for a second after it has read the monotonic clock, and another thread writes meanwhile.
 #[test]
-fn descheduled_thread_moves_no_clock() {
+fn descheduled_thread_does_not_skew_clock() {
     let (clock, second) = (ProcessClock::new(), Time::SECOND);
     let start = Time(clock.started.load(Ordering::Relaxed));
     clock.now_at(start, || {

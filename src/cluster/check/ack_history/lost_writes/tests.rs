@@ -37,7 +37,7 @@ fn counts(acks: &AckHistory) -> (u64, u64) {
 }
 
 #[test]
-fn an_overwrite_that_saw_the_other_is_no_loss() {
+fn informed_overwrite_is_not_conflict() {
     // Through a replica in common; by a replica that a late message or a repair has reached; of the same value.
     for (holders, by, value) in
         [(&[][..], &[2, 3][..], "new"), (&[][..], &[1][..], "new"), (&[3][..], &[3][..], "new"), (&[], &[3], "old")]
@@ -50,7 +50,7 @@ fn an_overwrite_that_saw_the_other_is_no_loss() {
 }
 
 #[test]
-fn of_two_writes_on_disjoint_sides_the_lower_version_is_lost() {
+fn disjoint_writes_lose_lower_version() {
     let mut acks = AckHistory::default();
     write(&mut acks, &entry("left", 1, 10), 10, &[], &[1]);
     write(&mut acks, &entry("right", 3, 20), 20, &[], &[3]);
@@ -64,8 +64,9 @@ fn of_two_writes_on_disjoint_sides_the_lower_version_is_lost() {
     assert_eq!(counts(&acks), (0, 2));
 }
 
+/// The order of the acknowledgements does not matter.
 #[test]
-fn of_two_writes_at_once_on_disjoint_sides_the_lower_version_is_lost_whichever_is_acknowledged_first() {
+fn concurrent_disjoint_writes_lose_lower_version() {
     for first_is_newer in [false, true] {
         let mut acks = AckHistory::default();
         let (older, newer) = (entry("older", 1, 10), entry("newer", 3, 11));
@@ -83,7 +84,7 @@ fn of_two_writes_at_once_on_disjoint_sides_the_lower_version_is_lost_whichever_i
 }
 
 #[test]
-fn of_two_writes_at_once_through_a_common_replica_none_is_lost() {
+fn common_replica_prevents_conflict() {
     let mut acks = AckHistory::default();
     let (one, other) = (begin(&acks, 10, &[]), begin(&acks, 11, &[]));
     complete(&mut acks, &entry("newer", 3, 11), other, 12, &[2, 3]);
@@ -92,7 +93,7 @@ fn of_two_writes_at_once_through_a_common_replica_none_is_lost() {
 }
 
 #[test]
-fn a_write_below_one_that_had_completed_is_lost_to_skew() {
+fn later_lower_version_is_lost_to_skew() {
     let mut acks = AckHistory::default();
     write(&mut acks, &entry("ahead", 2, 400_010), 10, &[], &[1, 2, 3]);
     write(&mut acks, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
@@ -103,7 +104,7 @@ fn a_write_below_one_that_had_completed_is_lost_to_skew() {
 }
 
 #[test]
-fn all_are_counted_and_the_newest_are_told() {
+fn loss_list_keeps_newest_and_counts_all() {
     let mut acks = AckHistory::default();
     for number in 0..=MAX_LISTED as u64 + 5 {
         let side = if number.is_multiple_of(2) { 1 } else { 3 };
@@ -114,8 +115,9 @@ fn all_are_counted_and_the_newest_are_told() {
     assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"5"[..]));
 }
 
+/// A later write with a lower version counts as lost only if some replica holds the indeterminate write.
 #[test]
-fn a_write_below_one_in_doubt_is_lost_to_skew_if_some_replica_has_that() {
+fn stored_indeterminate_write_causes_skew_loss() {
     for (newer, lost) in [(Some(500), 1), (Some(600), 1), (Some(25), 0), (None, 0)] {
         let mut acks = AckHistory::default();
         let ahead = entry("ahead", 1, 500);

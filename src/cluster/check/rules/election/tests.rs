@@ -1,4 +1,4 @@
-//! Each rule is broken once: a checker that cannot fail checks nothing.
+//! Each test breaks a rule that the checker must detect.
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> 
 }
 
 #[test]
-fn a_vote_is_one_a_term_and_on_the_disk() {
+fn vote_must_be_unique_and_durable() {
     let mut checker = ElectionChecker::default();
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty());
     assert!(checker.on_vote(A, B, 4, promised(4, Some(B))).is_empty(), "told twice is told once");
@@ -26,7 +26,7 @@ fn a_vote_is_one_a_term_and_on_the_disk() {
 }
 
 #[test]
-fn what_was_accepted_is_on_the_disk() {
+fn acceptance_must_be_durable() {
     let mut checker = ElectionChecker::default();
     let on_disk = VoterPromises { accepted: Some((3, Epoch(7))), ..promised(3, None) };
     assert_eq!(checker.on_acceptance(A, (3, Epoch(7)), on_disk), None);
@@ -36,7 +36,7 @@ fn what_was_accepted_is_on_the_disk() {
 }
 
 #[test]
-fn a_leader_has_a_majority_and_its_term_for_itself() {
+fn leader_needs_majority_and_unique_term() {
     let mut checker = ElectionChecker::default();
     checker.on_vote(B, A, 5, promised(5, Some(A)));
     assert!(checker.on_elected(A, 5, &[A, B, C]).is_empty());
@@ -52,7 +52,7 @@ fn a_leader_has_a_majority_and_its_term_for_itself() {
 }
 
 #[test]
-fn an_older_term_changes_nothing_and_no_term_falls() {
+fn detects_stale_message_effect_and_term_regression() {
     let mut checker = ElectionChecker::default();
     let held =
         |term, leader| VoterState { promised: promised(term, None), leader: (leader, false), committed: Epoch(1) };
@@ -64,7 +64,7 @@ fn an_older_term_changes_nothing_and_no_term_falls() {
 }
 
 #[test]
-fn the_present_is_checked_against_the_disks() {
+fn leaders_and_terms_must_match_disks() {
     let sound = [(A, promised(5, Some(A))), (B, promised(5, Some(A))), (C, promised(4, Some(C)))];
     assert_eq!(check_leaders(&[(A, 5)], 3, &sound), []);
     assert_eq!(invariants(check_leaders(&[(A, 5), (B, 5)], 3, &sound)), ["ELECT-1", "ELECT-1"]);
@@ -78,7 +78,7 @@ fn the_present_is_checked_against_the_disks() {
 }
 
 #[test]
-fn who_can_elect_a_leader_has_one() {
+fn connected_majority_must_have_leader() {
     assert_eq!(invariants(check_elected(&[NodeId(1), NodeId(2)], 0)), ["ELECT-3"]);
     assert_eq!(check_elected(&[NodeId(1), NodeId(2)], 1), None);
     assert_eq!(check_elected(&[], 0), None, "nobody to elect one");
@@ -86,7 +86,7 @@ fn who_can_elect_a_leader_has_one() {
 
 /// A flipped bit in the last record of a log looks like a write that a crash has cut off.
 #[test]
-fn who_lost_its_vote_without_knowing_it_is_not_blamed() {
+fn silently_lost_vote_may_be_recast() {
     let mut checker = ElectionChecker::default();
     let (voter, first, second) = (NodeId(3), NodeId(1), NodeId(2));
     assert_eq!(invariants(checker.on_vote(voter, first, 1, promised(1, Some(first)))), [""; 0]);
@@ -96,7 +96,7 @@ fn who_lost_its_vote_without_knowing_it_is_not_blamed() {
 }
 
 #[test]
-fn only_a_lost_vote_that_is_cast_again_excuses_a_second_leader() {
+fn only_recast_vote_excuses_second_leader() {
     let (mut elections, voter) = (ElectionChecker::default(), NodeId(3));
     elections.on_lost(voter);
     for candidate in [NodeId(1), NodeId(2)] {

@@ -22,7 +22,7 @@ fn legal_histories_pass() {
 }
 
 #[test]
-fn each_kind_of_violation_is_found() {
+fn detects_each_anomaly() {
     assert_eq!(check(&[read(7, 1, 2)]), [Anomaly::Unwritten(0, 7)]);
     assert_eq!(check(&[write(7, 1, 2), write(7, 3, 4)]), [Anomaly::WrittenTwice(0, 7)]);
     assert_eq!(check(&[read(7, 1, 2), write(7, 3, 4)]), [Anomaly::FromTheFuture(0, 7)]);
@@ -129,7 +129,7 @@ fn play(rng: &mut Rng, history: &mut [Observation<u8>]) {
 const PARTS: u64 = 1_000;
 
 #[test]
-fn agrees_with_trying_every_order() {
+fn matches_brute_force_oracle() {
     let mut rng = Rng::from_seed(1);
     let mut judged = BTreeMap::new();
     for _ in 0..30_000 {
@@ -147,7 +147,7 @@ fn agrees_with_trying_every_order() {
 }
 
 #[test]
-fn a_long_history_is_judged_quickly() {
+fn long_history_passes() {
     let history: Vec<_> =
         (0..50_000u64).flat_map(|n| [write(n, 10 * n + 1, 10 * n + 4), read(n, 10 * n + 5, 10 * n + 6)]).collect();
     assert_eq!(check(&history), []);

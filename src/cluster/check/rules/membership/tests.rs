@@ -1,4 +1,4 @@
-//! Each rule is broken once: a checker that cannot fail checks nothing.
+//! Each test breaks a rule that the checker must detect.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn facts(is: [bool; 3]) -> GroundTruth<Is, Is, Is> {
 }
 
 #[test]
-fn an_incarnation_is_its_owners() {
+fn believed_incarnation_must_be_durable() {
     let mut checker = MembershipChecker::default();
     checker.on_disk(B, 3);
     checker.on_disk(B, 2);
@@ -40,7 +40,7 @@ fn an_incarnation_is_its_owners() {
 }
 
 #[test]
-fn the_removed_stay_away_and_the_well_are_not_dead() {
+fn views_must_match_ground_truth() {
     let mut checker = MembershipChecker::default();
     checker.on_disk(B, 3);
     assert_eq!(invariants(checker.on_view(A, &believed(3, false), &facts([true, false, false]))), ["MEM-4"]);
@@ -52,7 +52,7 @@ fn the_removed_stay_away_and_the_well_are_not_dead() {
 }
 
 #[test]
-fn damaged_gossip_is_counted_and_not_believed() {
+fn corrupt_gossip_must_be_counted_and_ignored() {
     let mut checker = MembershipChecker::default();
     assert!(checker.on_damaged(A, &(1, 7), &(1, 8)).is_empty());
     assert_eq!(invariants(checker.on_damaged(A, &(1, 7), &(2, 8))), ["MEM-5"], "believed");
@@ -60,7 +60,7 @@ fn damaged_gossip_is_counted_and_not_believed() {
 }
 
 #[test]
-fn views_agree_when_all_is_calm() {
+fn views_must_agree_when_calm() {
     let mut checker = MembershipChecker::default();
     let view = |is_dead| believed(3, is_dead).to_vec();
     assert!(checker.on_calm(&[]).is_empty());
@@ -69,7 +69,7 @@ fn views_agree_when_all_is_calm() {
 }
 
 #[test]
-fn a_new_life_tells_a_higher_incarnation() {
+fn restart_must_raise_incarnation() {
     let mut checker = MembershipChecker::default();
     let tell = |checker: &mut MembershipChecker, began, incarnation| {
         checker.on_announced(A, Time(began), incarnation).map(|finding| finding.invariant)

@@ -1,4 +1,4 @@
-//! Each rule is broken once: a checker that cannot fail checks nothing.
+//! Each test breaks a rule that the checker must detect.
 
 use super::*;
 use crate::ring::Member;
@@ -34,7 +34,7 @@ fn claim(key: &Key) -> QuorumClaim<'_> {
 }
 
 #[test]
-fn a_change_goes_through_its_stages_and_leaves_one_ring_or_the_other() {
+fn change_must_follow_stage_order() {
     let (old, new): (&[u32], &[u32]) = (&[1, 2], &[1, 2, 3]);
     let step = |from, to| wrong_step(&record(1, old, from), &record(2, old, to)).map(|(invariant, _)| invariant);
     let at = |stage| Some((stage, new));
@@ -70,7 +70,7 @@ fn topologies_form_one_chain() {
 }
 
 #[test]
-fn a_write_is_on_enough_of_both_sets() {
+fn write_needs_quorum_in_both_sets() {
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::Copying, &[3, 4]))));
     let key = Key::new(*b"key").unwrap();
     let write = claim(&key);
@@ -85,7 +85,7 @@ fn a_write_is_on_enough_of_both_sets() {
 }
 
 #[test]
-fn a_copy_goes_when_the_receivers_have_it() {
+fn drop_requires_durable_receivers() {
     let key = Key::new(*b"key").unwrap();
     let copy = claim(&key);
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
@@ -99,7 +99,7 @@ fn a_copy_goes_when_the_receivers_have_it() {
 }
 
 #[test]
-fn what_a_quorum_had_a_quorum_of_the_new_owners_has() {
+fn quorum_data_must_reach_new_quorum() {
     let mut checker = begin(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
     let old = |node: NodeId| node.0 <= 2;
     assert!(checker.is_to_be_copied(Epoch(4), Token(7), old));
@@ -115,7 +115,7 @@ fn what_a_quorum_had_a_quorum_of_the_new_owners_has() {
 }
 
 #[test]
-fn a_version_is_taken_by_owners_and_those_to_be() {
+fn only_current_or_pending_owners_accept_writes() {
     let takers = |checker: &RebalanceChecker| -> Vec<u32> {
         (1..=5).filter(|node| checker.on_taken(NodeId(*node), Epoch(4), Token(7)).is_none()).collect()
     };

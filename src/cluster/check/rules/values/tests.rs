@@ -29,7 +29,7 @@ fn found(checker: &mut ValueChecker, operation: u64, time: u64) -> Option<&'stat
 }
 
 #[test]
-fn what_is_acknowledged_is_on_as_many_owners_as_its_level_says() {
+fn ack_must_meet_consistency_level() {
     let mut checker = ValueChecker::default();
     assert_eq!(stored(&mut checker, 1, Level::Quorum, 2), None);
     assert_eq!(stored(&mut checker, 2, Level::Quorum, 1), Some("KV-2"));
@@ -39,7 +39,7 @@ fn what_is_acknowledged_is_on_as_many_owners_as_its_level_says() {
 }
 
 #[test]
-fn what_a_majority_was_asked_for_a_majority_has() {
+fn quorum_read_result_must_be_on_quorum() {
     let returned = |level, holders| {
         let key = key();
         let read = QuorumClaim { node: A, epoch: Epoch(1), key: &key, version: at(1), level };
@@ -52,7 +52,7 @@ fn what_a_majority_was_asked_for_a_majority_has() {
 }
 
 #[test]
-fn a_majority_finds_what_a_majority_has() {
+fn quorum_read_must_see_quorum_write() {
     let mut checker = ValueChecker::default();
     stored(&mut checker, 5, Level::Quorum, 3);
     stored(&mut checker, 9, Level::One, 1);
@@ -72,7 +72,7 @@ fn a_majority_finds_what_a_majority_has() {
 }
 
 #[test]
-fn a_read_owes_nothing_to_what_was_acknowledged_after_it_began() {
+fn read_may_miss_concurrent_write() {
     let mut checker = ValueChecker::default();
     checker.on_request(1, &key(), Level::Quorum, Some(at(9)));
     stored(&mut checker, 5, Level::Quorum, 3);
@@ -80,7 +80,7 @@ fn a_read_owes_nothing_to_what_was_acknowledged_after_it_began() {
 }
 
 #[test]
-fn what_failed_is_nowhere_and_versions_never_fall() {
+fn detects_stored_failed_write_and_version_regression() {
     let mut checker = ValueChecker::default();
     assert_eq!(checker.on_failed(A, at(5), &[]), None);
     assert_eq!(checker.on_failed(A, at(6), &[B]).unwrap().invariant, "KV-6");
@@ -91,14 +91,14 @@ fn what_failed_is_nowhere_and_versions_never_fall() {
 }
 
 #[test]
-fn an_answer_comes_in_time() {
+fn answer_must_meet_deadline() {
     let mut checker = ValueChecker::default();
     assert_eq!(checker.on_answered(1, A, Time(10), Time(10)), None);
     assert_eq!(checker.on_answered(2, A, Time(11), Time(10)).unwrap().invariant, "KV-11");
 }
 
 #[test]
-fn a_version_is_above_what_its_coordinator_holds() {
+fn new_version_must_exceed_coordinator_versions() {
     let mut checker = ValueChecker::default();
     assert_eq!(checker.on_new_version(A, at(5), None), None);
     assert_eq!(checker.on_new_version(A, at(5), Some(at(4))), None);

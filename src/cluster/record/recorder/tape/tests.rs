@@ -18,14 +18,15 @@ fn marks(tape: &Tape, wanted: &str) -> u64 {
 }
 
 #[test]
-fn marked_operations_displace_the_plain_sample() {
+fn marked_operations_displace_plain_samples() {
     let mut tape = Tape::default();
     (0..2_880).for_each(|op| operate(&mut tape, op, (op % 4 == 0).then_some((Sample::Stale, "stale"))));
     assert_eq!((marks(&tape, "stale"), tape.only_counted()), (720, 0));
 }
 
+/// Traffic keeps a resolution of one millisecond if that fits.
 #[test]
-fn ten_minutes_fit_and_keep_their_milliseconds_if_they_can() {
+fn ten_minute_recording_fits_size_limit() {
     // The first has the mean and the deviation of 20 clients.
     for (range, span_ms) in [(19, 1), (1_000, 2)] {
         let mut tape = Tape::default();
@@ -50,7 +51,7 @@ fn ten_minutes_fit_and_keep_their_milliseconds_if_they_can() {
 }
 
 #[test]
-fn an_hour_of_silence_takes_a_few_bytes() {
+fn idle_hour_encodes_compactly() {
     let mut traffic = TrafficCounter::default();
     traffic.add(Time(0), 1);
     traffic.add(Time(3_600_000_000), 1);

@@ -1,4 +1,4 @@
-//! What the operator is told, command by command.
+//! Tests the output of `KVSIM` commands on the fast engine.
 
 use super::*;
 use crate::command::grammar::SPECS;
@@ -41,7 +41,7 @@ fn assert_says(store: &KeyValueStore, line: &str, parts: &[&str]) {
 }
 
 #[test]
-fn keys_are_answered_for_as_in_a_simulation() {
+fn key_commands_use_prompt_output() {
     let store = store();
     let primary = store.server_for_key("apple").unwrap();
     let copies = store.servers_for_key("apple").unwrap().join(" ");
@@ -69,7 +69,7 @@ fn keys_are_answered_for_as_in_a_simulation() {
 }
 
 #[test]
-fn nodes_and_figures_are_shown() {
+fn node_and_stats_commands_render() {
     let store = store();
     assert_says(&store, "nodes", &["node   state  virtual nodes\nnode1  up", "node5  up                16"]);
     assert_says(&store, "show", &["node1  █", "40 keys, stored as 120 copies"]);
@@ -96,7 +96,7 @@ fn faults_need_plain_serve() {
 }
 
 #[test]
-fn ring_changes_are_accounted_for() {
+fn ring_changes_report_moved_keys() {
     let store = store();
     assert_says(
         &store,
@@ -133,16 +133,16 @@ fn admin_commands_do_not_overlap() {
 }
 
 #[test]
-fn what_is_for_terminals_is_refused() {
+fn terminal_only_commands_are_rejected() {
     for line in ["timing on", "timing off", "history"] {
         let refusal = format!("KV-E147 {} is not available on kvsim serve --fast; ", line.split(' ').next().unwrap());
         assert!(say(&store(), line).starts_with(&refusal), "{line}");
     }
 }
 
-/// A command that is new in the grammar is either performed or refused: this says which.
+/// A new command in the grammar must either work here or be added to this list.
 #[test]
-fn every_command_is_performed_or_refused() {
+fn every_command_runs_or_is_rejected() {
     let mut refused = vec![
         "advance",
         "back",

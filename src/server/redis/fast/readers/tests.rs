@@ -1,4 +1,4 @@
-//! However many threads read, what is read is the same.
+//! Tests that the reader pool returns the same results with any number of threads.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ fn read(store: &KeyValueStore, threads: usize, keys: &[Key]) -> BTreeMap<Key, Re
 }
 
 #[test]
-fn each_key_is_answered_for_however_many_threads_read() {
+fn reads_are_independent_of_thread_count() {
     let (store, keys) = store();
     let alone = read(&store, 1, &keys);
     for (nth, key) in keys.iter().enumerate() {
@@ -47,7 +47,7 @@ fn each_key_is_answered_for_however_many_threads_read() {
 }
 
 #[test]
-fn keys_of_one_first_replica_are_read_by_one_thread() {
+fn keys_are_partitioned_by_first_replica() {
     let (store, keys) = store();
     let (turn, readers) = (store.batch(), ReaderPool::new(3));
     let shares = readers.share_out(&turn, keys);
@@ -66,7 +66,7 @@ fn keys_of_one_first_replica_are_read_by_one_thread() {
 }
 
 #[test]
-fn few_keys_are_not_worth_a_thread() {
+fn small_batch_uses_one_thread() {
     let (store, keys) = store();
     let (turn, readers) = (store.batch(), ReaderPool::new(8));
     let count = |many: usize| readers.share_out(&turn, keys[..many].to_vec()).len();

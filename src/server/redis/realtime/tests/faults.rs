@@ -1,4 +1,4 @@
-//! Faults bite, and what was promised holds.
+//! Tests the guarantees of the real-time engine under injected faults.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
 
 #[test]
-fn one_node_dead_is_not_noticed_and_two_are_an_error() {
+fn requests_fail_only_without_quorum() {
     let mut world = World::new(1);
     for nth in 0..20 {
         assert_eq!(world.set_key(&format!("key{nth}"), "x"), Resp::Simple("OK"));
@@ -34,7 +34,7 @@ fn one_node_dead_is_not_noticed_and_two_are_an_error() {
 }
 
 #[test]
-fn a_node_joins_under_load_and_no_request_fails() {
+fn join_under_load_fails_no_request() {
     let mut world = World::new(2);
     for nth in 0..300 {
         world.call(1, &SET, &[&format!("key{nth}"), "0"]);
@@ -60,9 +60,9 @@ fn a_node_joins_under_load_and_no_request_fails() {
     assert!(world.engine.reactor().cluster.check().violations.is_empty());
 }
 
-/// Clients that ask one thing after the other, while everything breaks: skewed clocks, kills, partitions, losses.
+/// Each client sends one request at a time during clock skew, kills, pauses, partitions and message loss.
 #[test]
-fn keys_stay_linearizable_whatever_breaks() {
+fn keys_stay_linearizable_under_faults() {
     let mut acknowledged = 0;
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
@@ -90,9 +90,9 @@ fn keys_stay_linearizable_whatever_breaks() {
     assert!(acknowledged > 300 * SEEDS, "{acknowledged}");
 }
 
-/// Each increment that was acknowledged has seen all that were acknowledged before it began.
+/// Each acknowledged increment includes all increments that were acknowledged before it began.
 #[test]
-fn no_increment_is_lost_whatever_breaks() {
+fn no_increment_is_lost_under_faults() {
     for seed in 0..SEEDS {
         let mut world = World::new(100 + seed);
         let mut rng = RngStreams::new(seed).stream("test");
@@ -123,10 +123,10 @@ fn no_increment_is_lost_whatever_breaks() {
     }
 }
 
-/// What a client wants to know of a fault is the same whoever coordinates: a put whose outcome nobody knows never comes back
-/// after a later one was acknowledged.
+/// Versions do not come from the coordinator's clock. A write with an unknown outcome therefore cannot overwrite a
+/// later acknowledged write.
 #[test]
-fn versions_rise_whoever_coordinates_and_however_clocks_are_set() {
+fn versions_increase_despite_clock_skew() {
     let mut world = World::new(3);
     world.tell("skew node1 +450ms; skew node2 -450ms; skew node3 +10s; skew node4 -10s");
     let mut last = None;
@@ -223,7 +223,7 @@ const CLIENTS: u64 = 8;
 const KEYS: u64 = 4;
 
 #[test]
-fn an_error_tells_how_many_keys_did_not_change() {
+fn partial_mset_error_counts_unchanged_keys() {
     let mut world = World::new(1);
     let keys: Vec<String> = (0..20).map(|key| format!("key{key}")).collect();
     let set_all = |world: &mut World, value: &str| {

@@ -1,4 +1,4 @@
-//! Pace, jobs on keys, and who waits for whom.
+//! Tests pacing, commands on keys, and locking in the real-time engine.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::server::redis::resp::Resp;
 use crate::types::{KeyCount, Time, Token};
 
 #[test]
-fn virtual_time_is_that_of_the_clock() {
+fn virtual_time_follows_wall_clock() {
     let mut world = World::new(1);
     let (start, began) = (world.now(), world.elapsed());
     world.pass(Time(3 * Time::SECOND.0));
@@ -29,7 +29,7 @@ fn virtual_time_is_that_of_the_clock() {
 }
 
 #[test]
-fn clients_cannot_make_time_lag_by_much() {
+fn lag_stays_bounded_under_load() {
     let mut world = World::new(1);
     // Each event takes longer than it may.
     world.slow_down(Time(100));
@@ -47,7 +47,7 @@ fn clients_cannot_make_time_lag_by_much() {
 }
 
 #[test]
-fn keys_and_those_that_expire_are_known() {
+fn stats_count_keys_and_expiring_keys() {
     let mut world = World::new(14);
     for request in [world.call(1, &SET, &["a", "x"]), world.call(1, &SET, &["b", "x", "60000"])] {
         assert_eq!(world.reply(request), Resp::Simple("OK"));
@@ -58,7 +58,7 @@ fn keys_and_those_that_expire_are_known() {
 }
 
 #[test]
-fn who_looks_at_all_keys_sees_no_half_of_what_is_written_to_several() {
+fn dbsize_sees_no_partial_mset() {
     let mut world = World::new(13);
     let mut looks = Vec::new();
     for round in 0..20 {
@@ -91,7 +91,7 @@ fn latency_delays_answers() {
 }
 
 #[test]
-fn increments_of_two_clients_are_all_counted() {
+fn concurrent_increments_are_serialized() {
     let mut world = World::new(2);
     let requests: Vec<u64> = (0..100).map(|nth| world.call(nth % 2, &INCR, &["count"])).collect();
     let counted: Vec<Resp> = requests.into_iter().map(|request| world.reply(request)).collect();
@@ -102,7 +102,7 @@ fn increments_of_two_clients_are_all_counted() {
 }
 
 #[test]
-fn a_client_reads_what_it_wrote_before_in_the_same_pipeline() {
+fn pipeline_reads_its_own_writes() {
     let mut world = World::new(3);
     let mut expected = Vec::new();
     for nth in 0..50 {
@@ -116,7 +116,7 @@ fn a_client_reads_what_it_wrote_before_in_the_same_pipeline() {
 }
 
 #[test]
-fn answers_that_wait_for_their_clients_share_a_value() {
+fn replies_share_value_allocation() {
     let mut world = World::new(15);
     world.set_key("a", "x");
     let (Resp::Value(one), Resp::Value(other)) = (world.get("a"), world.get("a")) else { panic!() };
@@ -124,7 +124,7 @@ fn answers_that_wait_for_their_clients_share_a_value() {
 }
 
 #[test]
-fn jobs_on_different_keys_do_not_wait_for_each_other() {
+fn jobs_on_different_keys_run_concurrently() {
     let mut world = World::new(4);
     let began = world.now();
     let requests: Vec<u64> = (0..500).map(|nth| world.call(1, &SET, &[&format!("key{nth}"), "x"])).collect();
@@ -135,7 +135,7 @@ fn jobs_on_different_keys_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn only_so_many_operations_are_at_the_cluster_at_once() {
+fn in_flight_operations_are_limited() {
     let mut world = World::new(5);
     let words: Vec<String> = (0..3 * MAX_RUNNING).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -149,7 +149,7 @@ fn only_so_many_operations_are_at_the_cluster_at_once() {
 }
 
 #[test]
-fn nobody_sees_half_of_a_transaction() {
+fn transactions_are_isolated() {
     let mut world = World::new(6);
     world.set_key("a", "0");
     world.set_key("b", "0");
@@ -173,7 +173,7 @@ fn nobody_sees_half_of_a_transaction() {
 }
 
 #[test]
-fn exec_does_nothing_once_a_watched_key_has_changed() {
+fn exec_aborts_when_watched_key_changes() {
     let mut world = World::new(7);
     world.set_key("a", "1");
     let (watched, again) = (world.watch(1, &["a", "absent"]), world.watch(1, &["a", "absent"]));
@@ -191,7 +191,7 @@ fn exec_does_nothing_once_a_watched_key_has_changed() {
 }
 
 #[test]
-fn values_expire_by_the_clock() {
+fn expiry_ignores_node_clock_skew() {
     let mut world = World::new(8);
     world.call(1, &SET, &["brief", "x", "500"]);
     world.pass(Time(300_000));
@@ -212,7 +212,7 @@ fn values_expire_by_the_clock() {
 }
 
 #[test]
-fn a_delete_is_one_write_and_tells_what_was_there() {
+fn del_reports_whether_key_existed() {
     let mut world = World::new(9);
     world.set_key("a", "1");
     let (first, second) = (world.call(1, &DEL, &["a"]), world.call(1, &DEL, &["a"]));
@@ -222,7 +222,7 @@ fn a_delete_is_one_write_and_tells_what_was_there() {
 }
 
 #[test]
-fn a_flush_has_the_store_to_itself() {
+fn flush_runs_exclusively() {
     let mut world = World::new(10);
     for nth in 0..50 {
         world.call(1, &SET, &[&format!("key{nth}"), "x"]);
@@ -242,7 +242,7 @@ fn a_flush_has_the_store_to_itself() {
 }
 
 #[test]
-fn all_keys_are_told_in_pages_each_once() {
+fn paging_returns_each_key_once() {
     let mut world = World::new(11);
     for nth in 0..300 {
         world.call(1, &SET, &[&format!("key{nth}"), "x"]);
@@ -267,7 +267,7 @@ fn all_keys_are_told_in_pages_each_once() {
 }
 
 #[test]
-fn a_client_that_is_gone_is_answered_all_the_same() {
+fn unread_request_still_takes_effect() {
     let mut world = World::new(12);
     world.call(1, &INCR, &["n"]);
     world.turn();

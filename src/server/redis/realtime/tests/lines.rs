@@ -1,4 +1,4 @@
-//! Lines of the prompt.
+//! Tests `KVSIM` commands, which run prompt lines on the real-time engine.
 
 use super::world::*;
 use crate::cluster::ClusterConfig;
@@ -9,7 +9,7 @@ use crate::types::Time;
 use crate::types::rng::RngStreams;
 
 #[test]
-fn every_command_is_answered_or_refused_with_a_code() {
+fn every_command_runs_or_is_rejected() {
     let mut refused = Vec::new();
     for spec in SPECS {
         let mut world = World::of(ClusterConfig { nodes: 3, ..ClusterConfig::default() });
@@ -49,7 +49,7 @@ fn every_command_is_answered_or_refused_with_a_code() {
 }
 
 #[test]
-fn a_line_answers_its_statements_in_order() {
+fn statements_are_answered_in_order() {
     let mut world = World::new(2);
     let text = world.tell("put a 1; get -q a; nonsense; kill node9; count");
     let lines: Vec<&str> = text.lines().collect();
@@ -66,7 +66,7 @@ fn a_line_answers_its_statements_in_order() {
 }
 
 #[test]
-fn what_takes_time_keeps_nobody_waiting() {
+fn slow_commands_do_not_block_clients() {
     let mut world = World::new(3);
     world.tell("kill node2");
     let lines = [
@@ -123,7 +123,7 @@ fn overlapping_jobs_get_their_own_results() {
 }
 
 #[test]
-fn a_queued_removal_is_validated_again() {
+fn queued_removal_is_revalidated() {
     let mut world = World::new(3);
     let leader = world.engine.reactor().cluster.leader().leader.unwrap();
     let leaver = if leader == "node5" { "node4" } else { "node5" };
@@ -155,7 +155,7 @@ fn random_overlapping_jobs_are_all_answered() {
 }
 
 #[test]
-fn whose_client_is_gone_begins_nothing_more() {
+fn disconnect_cancels_remaining_statements() {
     let mut world = World::new(9);
     world.line(1, "clients 5 --for 1h; put a 1");
     world.line(2, "clients 5 --for 1h");
@@ -179,7 +179,7 @@ fn whose_client_is_gone_begins_nothing_more() {
 }
 
 #[test]
-fn a_line_writes_keys_as_a_client_does() {
+fn prompt_key_commands_are_ordered_with_clients() {
     let mut world = World::new(4);
     let line = world.line(1, "put n 5; get n");
     let incremented = world.call(2, &INCR, &["n"]);
@@ -194,7 +194,7 @@ fn a_line_writes_keys_as_a_client_does() {
 }
 
 #[test]
-fn a_line_may_be_a_step_of_a_transaction() {
+fn prompt_line_runs_inside_transaction() {
     let mut world = World::new(5);
     let calls = vec![call(&SET, &["a", "1"]), prompt("kill node5"), prompt("get -q a"), call(&INCR, &["a"])];
     let exec = world.exec(1, Vec::new(), calls);
@@ -227,7 +227,7 @@ fn memory_does_not_grow_with_operations() {
 }
 
 #[test]
-fn logs_are_merged_as_fast_as_they_are_filled() {
+fn compaction_keeps_up_with_writes() {
     let mut world = World::of(ClusterConfig { nodes: 5, segment_bytes: 64 << 10, ..ClusterConfig::default() });
     let value = "x".repeat(200);
     for _ in 0..20 {
