@@ -3,7 +3,7 @@
 //! The parser, `--help`, the shell completions and the man pages all come from the definitions here. A shared flag may
 //! stand before or after the subcommand. A subcommand that does not support it hides it from its help and rejects it.
 //!
-//! Tests: `tests/cli_exit.rs` (arguments, streams, exit codes) and `tests/cli_help.rs` (help, completions, man pages).
+//! Tests: `tests/cli/exit.rs` (arguments, streams, exit codes) and `tests/cli/help.rs` (help, completions, man pages).
 
 mod help;
 mod queries;

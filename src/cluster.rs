@@ -13,8 +13,8 @@
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
 //!
-//! Tests: `tests/cluster_behaviour/` drives the public API, one file per topic. The golden scripts of
-//! `tests/cli_scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
+//! Tests: `tests/cluster/` drives the public API, one file per topic. The golden scripts of
+//! `tests/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
 //! checkers. Campaigns (`kvsim simulate`) run all of it under random faults.
 
 mod admin;

@@ -3,7 +3,7 @@
 //! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
-//! Tests: `tests/store_*.rs` use the public API; `tests/shuttle.rs` explores thread schedules; `open/tests.rs` crashes at
+//! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
 //! every step; `inline/tests.rs` covers the driver.
 
 mod batch;

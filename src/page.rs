@@ -3,7 +3,7 @@
 //! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
 //! Node; `.ci/page` builds it again, compares, and tests it in Chromium.
 //!
-//! Tests: `svg/plots/tests.rs` covers the plots, `tests/cli_save.rs` the saved files, and `tests/cli_ui.rs` the live
+//! Tests: `svg/plots/tests.rs` covers the plots, `tests/cli/save.rs` the saved files, and `tests/cli/ui.rs` the live
 //! page.
 
 pub mod svg;

@@ -16,7 +16,7 @@
 //!   key, and others may write meanwhile.
 //! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
 //!
-//! Tests: `client/tests.rs` against fake nodes, `tests/cli_client.rs` against real processes.
+//! Tests: `client/tests.rs` against fake nodes, `tests/processes/client.rs` against real processes.
 
 mod admin;
 mod backend;

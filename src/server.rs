@@ -4,8 +4,8 @@
 //! - [`redis`]: a whole cluster in one process, behind the Redis protocol.
 //! - [`http`]: the HTTP server of both, in front of a [`service::Service`].
 //!
-//! Tests: the `tests` beside each module; `tests/processes.rs` and `tests/cli_client.rs` (nodes and client), `tests/redis_*.rs`,
-//! `tests/cli_ui.rs`.
+//! Tests: the `tests` beside each module; `tests/processes.rs` and `tests/processes/client.rs` (nodes and client), `tests/redis`,
+//! `tests/cli/ui.rs`.
 
 pub mod http;
 mod limits;

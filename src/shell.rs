@@ -9,7 +9,7 @@
 //! Everything that needs a session is here too: undo, saving, lessons and the page in the browser. The commands
 //! themselves are in [`command`](crate::command).
 //!
-//! Tests: `tests/cli_scripts.rs` (the golden scripts in `tests/scripts`), the other `tests/cli_*.rs`,
+//! Tests: `tests/cli/scripts.rs` (the golden scripts in `tests/cli/scripts`), the other `tests/cli`,
 //! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
 mod complete;

@@ -3,6 +3,26 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+mod benchmark;
+mod calculators;
+mod demo;
+mod directory;
+mod error_hints;
+mod exit;
+mod files;
+mod help;
+mod interrupt;
+mod json;
+mod kill;
+mod lessons;
+mod prompt;
+mod readme;
+mod render;
+mod save;
+mod scripts;
+mod simulate;
+mod ui;
+
 use std::path::Path;
 use std::process::Output;
 

@@ -3,6 +3,7 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+mod client;
 mod clock;
 mod faults;
 mod load;

@@ -22,7 +22,7 @@ mod mutant;
 #[cfg(test)]
 extern crate self as kvsim;
 #[cfg(test)]
-#[path = "../tests/ring_change.rs"]
+#[path = "../tests/cluster/ring_change.rs"]
 mod ring_change;
 """
 

@@ -3,8 +3,8 @@
 //! Each message has a code, says what happened and what changed (usually nothing), and ends with advice after its last
 //! semicolon. Errors of a single layer, such as [`StorageError`], belong in that layer.
 //!
-//! Tests: `src/api/error/tests.rs` pins the messages; the golden scripts in `tests/scripts` and the tests in
-//! `tests/cluster_behaviour` cause the errors.
+//! Tests: `src/api/error/tests.rs` pins the messages; the golden scripts in `tests/cli/scripts` and the tests in
+//! `tests/cluster` cause the errors.
 
 pub(crate) mod outcome;
 

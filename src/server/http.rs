@@ -38,7 +38,7 @@
 //! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
 //! closed after a chunked body.
 //!
-//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/redis_http.rs`, `tests/cli_ui.rs`.
+//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/redis/http.rs`, `tests/cli/ui.rs`.
 
 mod connection;
 mod counters;

@@ -17,8 +17,8 @@
 //! - At the prompt and over HTTP, the keys of databases 1 to 15 have a [prefix](crate::types::stored_key): `@db1:apple`.
 //! - A transaction is isolated, but not atomic across a crash: some of its writes may survive and others not.
 //!
-//! Tests: `tests/` in this folder (sockets), the `tests` of `commands`, `fast` and `realtime`; `tests/redis_oracle.rs` (compares
-//! with redis-server), `tests/redis_clients.rs` (real client libraries), `tests/redis_http.rs`.
+//! Tests: `tests/` in this folder (sockets), the `tests` of `commands`, `fast` and `realtime`; `tests/redis/oracle.rs` (compares
+//! with redis-server), `tests/redis/clients.rs` (real client libraries), `tests/redis/http.rs`.
 
 mod batch;
 mod commands;

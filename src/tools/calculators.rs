@@ -6,7 +6,7 @@
 //!
 //! `kvsim guide answers` explains the models.
 //!
-//! Tests: `tests.rs` of each command; `tests/cli_answers.rs` runs the examples of their help; `validate` compares their
+//! Tests: `tests.rs` of each command; `tests/cli/calculators.rs` runs the examples of their help; `validate` compares their
 //! figures with published ones.
 
 mod balance;

@@ -7,7 +7,7 @@
 //! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a wait with a timeout has timed
 //! out as soon as the waiter runs again.
 //!
-//! Tests: `tests/shuttle.rs` runs the store schedule by schedule; `tests/store_process.rs` covers forks.
+//! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule; `tests/embedded/process/main.rs` covers forks.
 
 pub(crate) mod process;
 

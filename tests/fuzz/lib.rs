@@ -1,6 +1,6 @@
-//! The properties that the targets judge: the same that `cargo test --test integration any_bytes` judges on a stable compiler.
+//! The properties that the targets judge: the same that `cargo test --test integration fuzz_smoke` judges on a stable compiler.
 
-#[path = "../fuzzing/mod.rs"]
+#[path = "../fuzzing.rs"]
 mod properties;
 
 pub use properties::*;

@@ -7,8 +7,8 @@ use kvsim::KeyValueStore;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
-use crate::calls::{Call, What, is_linearizable};
-use crate::play::{play, play_twice};
+use crate::history::{Call, What, is_linearizable};
+use crate::runner::{play, play_twice};
 
 const KEYS: usize = 2;
 const COPIES: usize = 3;

@@ -17,7 +17,7 @@ use kvsim::ring::Member;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
-use crate::play::play;
+use crate::runner::play;
 
 #[test]
 fn committed_records_survive_power_loss() {

@@ -1,4 +1,4 @@
-//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/scripts.rs`).
+//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/cli/scripts.rs`).
 
 use std::collections::BTreeSet;
 

@@ -351,7 +351,7 @@ fn eof_with_last_bytes_closes_connection() {
     }
 }
 
-/// The command and the EOF arrive together. `tests/redis_http.rs` tests an EOF that arrives later.
+/// The command and the EOF arrive together. `tests/redis/http.rs` tests an EOF that arrives later.
 #[cfg(target_os = "linux")]
 #[test]
 fn eof_in_same_packet_cancels_command() {

@@ -1,0 +1,187 @@
+//! Tests for the output, exit codes and cleanup of `kvsim benchmark`. The measured figures depend on the machine and
+//! are not checked.
+
+#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use crate::cli::{fields, kvsim, objects, parsed, text};
+use serde_json::{Value, json};
+
+const NAMES: [&str; 7] = ["write", "write_batched", "read", "read_cold", "mixed", "simulated", "recovery"];
+const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
+                      ops_per_sec,p50_us,p99_us,p999_us";
+
+/// A small run with its scratch directory in `folder`.
+fn small(folder: &Path, arguments: &str) -> Output {
+    benchmark(folder, &format!("--ops 2000 --keys 500 {arguments}"))
+}
+
+fn benchmark(folder: &Path, arguments: &str) -> Output {
+    let mut command = kvsim(folder);
+    command.env("TMPDIR", folder).arg("benchmark").args(arguments.split_whitespace());
+    command.output().expect("the program")
+}
+
+#[track_caller]
+fn assert_left_nothing(folder: &Path) {
+    assert_eq!(fs::read_dir(folder).expect("the folder").count(), 0, "the scratch directory is left");
+}
+
+#[test]
+fn json_has_all_workloads_and_fields() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = small(folder.path(), "--all --format json");
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    assert_eq!(text(&output.stdout).lines().count(), 1);
+    let object = parsed(&text(&output.stdout));
+    assert_eq!((&object["command"], &object["ok"]), (&json!("benchmark"), &json!(true)));
+    assert_eq!(fields(&object), ["command", "ok", "results"]);
+    let results = object["results"].as_array().unwrap();
+    assert_eq!(results.iter().map(|row| row["name"].as_str().unwrap()).collect::<Vec<_>>(), NAMES);
+    for row in results {
+        let name = row["name"].as_str().unwrap();
+        let mut expected: Vec<&str> = FIELDS.split(',').collect();
+        expected.sort_unstable();
+        assert_eq!(fields(row), expected);
+        assert_eq!(row["engine"], if name == "simulated" { "sim" } else { "inline" });
+        assert_eq!(row["threads"], if ["simulated", "recovery"].contains(&name) { 1 } else { 2 });
+        assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
+        assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
+        assert_eq!(
+            [&row["replicas"], &row["read_quorum"], &row["write_quorum"]],
+            [3, 2, 2].map(|n| json!(n)).each_ref()
+        );
+        let ops = row["ops"].as_u64().unwrap();
+        match name {
+            // Three copies of 667 puts, and what each log says of its ring.
+            "recovery" => assert!((2_001..2_200).contains(&ops), "{ops}"),
+            _ => assert_eq!(ops, 2_000),
+        }
+        let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
+        assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
+    }
+    assert!(text(&output.stderr).starts_with("5 nodes"), "configuration goes beside the results");
+    assert_left_nothing(folder.path());
+}
+
+fn figure(value: &Value) -> f64 {
+    value.as_f64().unwrap_or_else(|| panic!("{value} is no number"))
+}
+
+#[test]
+fn csv_has_header_and_row_per_result() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = small(folder.path(), "read write --threads 1 --format csv");
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    let lines = text(&output.stdout);
+    let lines: Vec<Vec<&str>> = lines.lines().map(|line| line.split(',').collect()).collect();
+    assert_eq!(lines[0], FIELDS.split(',').collect::<Vec<_>>());
+    assert_eq!(lines[1][..11], "read,inline,1,1,2000,500,100,3,2,2,interval".split(',').collect::<Vec<_>>());
+    assert_eq!(lines[2][0], "write", "in the order they were asked for");
+    assert_eq!((lines.len(), lines[2].len()), (3, 15));
+    assert!(lines[1][11..].iter().all(|figure| figure.parse::<f64>().is_ok_and(|figure| figure > 0.0)));
+    assert_left_nothing(folder.path());
+}
+
+#[test]
+fn text_shows_table_and_settings() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-bytes 30";
+    let output = small(folder.path(), flags);
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+    let page = text(&output.stdout);
+    let table = page.split("\n\n").nth(1).unwrap().lines().map(|line| line.split(' ').next().unwrap());
+    assert_eq!(Vec::from_iter(table), ["workload", "embedded", "write", "read", "mixed", "simulated", "simulated"]);
+    for part in [
+        "4 nodes in one process, 2 replicas, quorum 1; 500 keys, 30-byte values\n",
+        "embedded store (the library): files in ",
+        "all times are wall-clock; simulated delays are virtual time",
+        "--sync never: a power loss can lose all puts",
+        "kvsim benchmark --all\n",
+    ] {
+        assert!(page.contains(part), "{part:?} is not in\n{page}");
+    }
+    assert!(!page.contains('\x1b'), "no colour and no bar in a pipe");
+    assert_eq!(text(&output.stderr), "", "no progress without a terminal");
+    assert_left_nothing(folder.path());
+}
+
+#[test]
+fn notes_match_selected_workloads() {
+    let folder = tempfile::tempdir().unwrap();
+    for (arguments, present, absent) in [
+        ("write --sync always", "--sync always: a put is flushed to disk", "virtual"),
+        ("write", "--sync interval: a power loss can lose about the last 100 ms", "virtual"),
+        ("simulated", "virtual", "--sync"),
+    ] {
+        let page = text(&benchmark(folder.path(), &format!("{arguments} --ops 10 --keys 5")).stdout);
+        assert!(page.contains(present) && !page.contains(absent), "{page}");
+    }
+}
+
+#[test]
+fn invalid_arguments_exit_2() {
+    let folder = tempfile::tempdir().unwrap();
+    for arguments in [
+        "writes",
+        "write-batched",
+        "write --all",
+        "--ops 0",
+        "--ops -1",
+        "--ops 99999999999999999999",
+        "--keys 0",
+        "--keys 10000001",
+        "--value-bytes 1048577",
+        "--threads 0",
+        "--threads 257",
+        "--in-flight 0",
+        "--in-flight 257",
+        "--nodes 0",
+        "--replicas 2 --consistency three",
+        "--format xml",
+        "--data-dir d",
+        "--ephemeral",
+        "--cache-entries 5",
+        "--timeout 1s",
+        "--recover prefix",
+        "--max-value 1KiB",
+        "--bail",
+        "-c count",
+    ] {
+        let output = benchmark(folder.path(), arguments);
+        assert_eq!(output.status.code(), Some(2), "{arguments}");
+        assert_eq!((output.stdout.as_slice(), output.stderr.is_empty()), (&b""[..], false), "{arguments}");
+    }
+    // Shared flags may stand in front, too.
+    for arguments in [&["--bail", "benchmark", "write"][..], &["--format", "csv", "-c", "count"]] {
+        let output = kvsim(folder.path()).args(arguments).output().expect("the program");
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+    }
+    assert_left_nothing(folder.path());
+}
+
+#[test]
+#[cfg(unix)]
+fn missing_tmpdir_exits_1() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = folder.path().join("missing");
+    let run = |flags: &[&str]| {
+        let output = kvsim(folder.path()).env("TMPDIR", &place).arg("benchmark").args(flags).output();
+        output.expect("the program")
+    };
+    let output = run(&["write"]);
+    assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
+    let said = text(&output.stderr);
+    assert!(said.contains("missing/kvsim-benchmark-") && said.contains("TMPDIR"), "{said}");
+    assert_eq!(said.lines().count(), 1);
+    let output = run(&["write", "--format", "json"]);
+    assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
+    let errors = objects(&output.stderr);
+    assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
+    // What needs no files runs without.
+    let output = run(&["simulated", "--ops", "10", "--keys", "5"]);
+    assert_eq!(output.status.code(), Some(0));
+}

@@ -1,0 +1,255 @@
+//! Checks that error hints work. Each test provokes an error, checks its hint, follows the hint, and expects success.
+//!
+//! A trial is named after its code, as `e133_..` for KV-E133. A code without a trial fails `every_code_has_a_trial`.
+
+#![cfg(unix)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+mod directories;
+mod nodes;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use crate::cli::{run, text};
+
+#[test]
+fn every_code_has_a_trial() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (codes, trials) = (numbers_after("KV-E", &root.join("src")), numbers_after("fn e", &root.join("tests")));
+    assert!(codes.contains("133"), "{codes:?}");
+    assert_eq!(codes, trials);
+}
+
+/// Returns the numbers of three digits that follow `prefix` in the Rust files below `path`.
+fn numbers_after(prefix: &str, path: &Path) -> BTreeSet<String> {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().flat_map(|entry| numbers_after(prefix, &entry.unwrap().path())).collect();
+    }
+    let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+    let source = if is_rust { fs::read_to_string(path).unwrap() } else { String::new() };
+    let numbers = source.split(prefix).skip(1).filter_map(|rest| rest.get(..3));
+    numbers.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit())).map(str::to_owned).collect()
+}
+
+/// Checks that `stderr` has exactly one error, with this `code`, and that its hint contains `advice`.
+#[track_caller]
+fn assert_advises(stderr: &str, code: &str, advice: &str) {
+    let errors: Vec<&str> = stderr.lines().filter(|line| line.starts_with("KV-E")).collect();
+    assert!(matches!(errors[..], [only] if only.starts_with(code)), "{stderr}");
+    assert!(stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)), "{stderr}");
+}
+
+/// Runs a session whose last command fails, and then the commands `next`, none of which may fail.
+#[track_caller]
+fn advised(failing: &str, code: &str, advice: &str, next: &str) {
+    assert_advises(&text(&run(&format!("{failing}\n{next}"), &[]).stderr), code, advice);
+    assert_advises(&text(&run(failing, &[]).stderr), code, advice);
+}
+
+/// Like [`advised`], for a hint that names `commands`. After them the last command of `failing` succeeds.
+#[track_caller]
+fn retried(failing: &str, code: &str, commands: &str) {
+    let last = failing.rsplit("; ").next().unwrap();
+    advised(failing, code, commands, &format!("{}; {last}", commands.replace(", ", "; ")));
+}
+
+#[test]
+fn e120_full_disks_take_writes_after_restart() {
+    let failing = "disk node1 full; disk node2 full; put a 1 --via node3 --consistency all";
+    advised(
+        failing,
+        "KV-E120",
+        "free some space, kill and restart node",
+        &format!("heal disk; {RESTART_TWO}; put a 1"),
+    );
+}
+
+#[test]
+fn e121_failed_disks_take_writes_after_restart() {
+    let failing = "disk node1 failing; disk node2 failing; put a 1 --via node3";
+    advised(failing, "KV-E121", "check the disk, kill and restart node", &format!("heal disk; {RESTART_TWO}; put a 1"));
+}
+
+#[test]
+fn e130_valid_key_is_accepted() {
+    advised("put '' 1", "KV-E130", "choose another key", "put a 1");
+}
+
+#[test]
+fn e131_higher_limit_admits_value() {
+    assert_advises(&text(&run("put a 123", &["--max-value", "2"]).stderr), "KV-E131", "raise --max-value");
+    assert!(run("put a 123", &["--max-value", "3"]).status.success());
+}
+
+#[test]
+fn e132_valid_name_is_accepted() {
+    advised(
+        "addnode ../x",
+        "KV-E132",
+        "1 to 63 characters from A-Z a-z 0-9 . _ -",
+        &format!("addnode Az09._-{}", "x".repeat(56)),
+    );
+}
+
+#[test]
+fn e133_suggested_node_exists() {
+    advised("kill node9", "KV-E133", "did you mean node1?", "kill node1");
+}
+
+#[test]
+fn e134_another_name_is_free() {
+    advised("addnode NODE1", "KV-E134", "choose another name", "addnode node4");
+}
+
+#[test]
+fn e135_first_node_serves() {
+    retried("removenode node1; removenode node2; removenode node3; put a 1", "KV-E135", "addnode node1");
+}
+
+#[test]
+fn e136_named_command_changes_node_state() {
+    retried("kill node1; get a --via node1", "KV-E136", "restart node1");
+    retried("restart node1", "KV-E136", "kill node1");
+    retried("resume node1", "KV-E136", "pause node1");
+    retried("kill node3; removenode node3", "KV-E136", "restart node3");
+    for (failing, command) in [
+        ("kill node3; removenode node3", "removenode node3 --force"),
+        ("kill node1; kill node2; removenode node1 --force", "removenode node1 node2 --force"),
+        ("removenode node2 node3 --force", "removenode node2"),
+    ] {
+        advised(failing, "KV-E136", command, &format!("{command}; put a 1"));
+    }
+}
+
+#[test]
+fn e136_resumed_node_reports_status() {
+    retried("pause node1; status --as node1", "KV-E136", "resume node1");
+}
+
+#[test]
+fn e136_aborted_change_succeeds_later() {
+    retried("addnode node4; put a 1; kill node3; removenode node4", "KV-E136", "restart node3");
+    retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
+    retried("pause node3; removenode node3", "KV-E136", "heal");
+    let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
+    advised(full_disk, "KV-E136", "heal, then restart node3", "heal; restart node3; removenode node4");
+}
+
+#[test]
+fn e136_restart_unblocks_recovery() {
+    let failing =
+        "put a 1 --consistency all; kill node2 --power-loss; kill node3; advance 10s; restart node2; addnode node4";
+    assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
+    retried(failing, "KV-E136", "restart node3");
+}
+
+#[test]
+fn e137_number_can_be_incremented() {
+    let store = kvsim::KeyValueStore::new();
+    store.add_server("a").unwrap();
+    store.set("visits", "many").unwrap();
+    let error = store.increment("visits", 1).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E137") && error.contains("; set it to an integer"), "{error}");
+    store.set("visits", "1").unwrap();
+    assert_eq!(store.increment("visits", 1).unwrap(), 2);
+}
+
+#[test]
+fn e137_smaller_number_avoids_overflow() {
+    let store = kvsim::KeyValueStore::new();
+    store.add_server("a").unwrap();
+    store.set("visits", i64::MAX.to_string()).unwrap();
+    let error = store.increment("visits", 1).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E137") && error.contains("; set it to another number"), "{error}");
+    store.set("visits", "1").unwrap();
+    assert_eq!(store.increment("visits", 1).unwrap(), 2);
+}
+
+#[test]
+fn e201_lower_level_or_restart_succeeds() {
+    let failing = "kill node1; kill node2; advance 10s; put a 1";
+    advised(failing, "KV-E201", "--consistency 1", "put a 1 --consistency 1");
+    advised("consistency 7; put a 1", "KV-E201", "so lower the consistency level", "put a 1 --consistency 3");
+    advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
+}
+
+#[test]
+fn e202_key_can_be_read_afterwards() {
+    advised("kill node2; put a 1 --consistency all", "KV-E202", "read the key", "get a");
+    advised(
+        "kill node2; get a --consistency all",
+        "KV-E202",
+        "lower the consistency level",
+        "get a --consistency quorum",
+    );
+}
+
+#[test]
+fn e203_advance_finishes_running_clients() {
+    advised("clients 2 --for 1s; clients 2 --for 1s", "KV-E203", "advance until", "advance 3s; clients 2 --for 1s");
+}
+
+#[test]
+fn e204_suggested_commands_elect_leader() {
+    let majority_down = "kill node1; kill node2; advance 10s; repair";
+    retried(majority_down, "KV-E204", "restart node1");
+    retried(majority_down, "KV-E204", "removenode node1 node2 --force");
+    retried("pause node1; pause node2; advance 10s; repair", "KV-E204", "resume node1");
+    retried("partition node1 | node2 | node3; advance 10s; repair", "KV-E204", "heal; advance 5s");
+}
+
+#[test]
+fn e301_restart_and_heal_unblock_change() {
+    let failing = "addnode node4; addnode node5; kill node3 --at reading; partition node1 -> node4; addnode node6";
+    advised(
+        failing,
+        "KV-E301",
+        "restart node3, heal network",
+        "restart node3; heal network; advance 10s; addnode node7",
+    );
+}
+
+#[test]
+fn e301_restarted_node_unblocks_change() {
+    let advice = "restart the node to continue (at the prompt: restart node2)";
+    advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
+}
+
+/// No command pauses a node during a change. So the test blocks the change first, and then pauses the node.
+#[test]
+fn e301_resumed_node_unblocks_change() {
+    let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
+    let stderr = text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
+    let (_, after_first) = stderr.split_once("(at the prompt: restart node2)\n").unwrap();
+    assert_advises(after_first, "KV-E301", "resume the node to continue (at the prompt: resume node1)");
+    assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
+}
+
+#[test]
+fn e301_healed_network_elects_leader() {
+    let failing = "kill node1 --at reading; partition node2 | node3; addnode node4";
+    advised(failing, "KV-E301", "heal; advance 5s", "heal; advance 5s; addnode node5");
+}
+
+#[test]
+fn e302_addnode_or_delete_allows_removal() {
+    let failing = "put a 1; removenode node2; removenode node3; removenode node1";
+    advised(failing, "KV-E302", "add another node first", "addnode node4; removenode node1");
+    advised(failing, "KV-E302", "delete the keys", "del a; removenode node1");
+}
+
+#[test]
+fn e401_suggested_command_runs() {
+    for (failing, command) in
+        [("pt apple 2", "put apple 2"), ("clear --data", "clear --data --yes"), ("put b 1; back 99", "back 1")]
+    {
+        advised(failing, "KV-E401", command, command);
+    }
+}
+
+const RESTART_TWO: &str = "kill node1; restart node1; kill node2; restart node2; advance 5s";
+
+/// One of two nodes dies when the change can no longer be rolled back.
+const BLOCKED_CHANGE: &str = "removenode node3; kill node2 --at reading; addnode node4";

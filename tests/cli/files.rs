@@ -1,0 +1,185 @@
+//! File access restrictions for scripts and lessons, and the `dump` file.
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+use crate::cli::{kvsim, text};
+
+/// A home with the working directory `work`, and the directory `course` of a script beside it.
+struct Home(TempDir);
+
+impl Home {
+    fn new() -> Home {
+        let home = Home(tempfile::tempdir().unwrap());
+        for dir in ["", "work", "work/sub", "work/.git", "course"] {
+            fs::create_dir_all(home.path(dir)).unwrap();
+            // It is a latency, a key to count, and a line to load.
+            fs::write(home.path(dir).join("data"), "1\t\n").unwrap();
+            fs::write(home.path(dir).join("old.html"), "mine").unwrap();
+        }
+        home
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Returns both streams of a run in `work`. `script` is in the file [`SCRIPT`], and on standard input
+    /// unless an argument is that file.
+    fn run(&self, arguments: &[&str], script: &str) -> String {
+        fs::write(self.path("course/script"), script).unwrap();
+        let input = if arguments.contains(&SCRIPT) { "" } else { script };
+        let output = kvsim(&self.path("work")).args(arguments).write_stdin(input).output().unwrap();
+        text(&output.stdout) + &text(&output.stderr)
+    }
+}
+
+const SCRIPT: &str = "../course/script";
+
+/// Counts the refusals in an output, whose lines may be folded.
+fn refusals(output: &str) -> usize {
+    output.matches("--trust").count()
+}
+
+fn count_files(dir: &Path) -> usize {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.map(|path| if path.symlink_metadata().unwrap().is_dir() { count_files(&path) } else { 1 }).sum()
+}
+
+#[test]
+fn script_uses_visible_files_nearby() {
+    let home = Home::new();
+    let script = "# with: --latency file:sub/data\nload data; load ../course/data; dump sub/new; save new.html";
+    let output = home.run(&["run", SCRIPT], script);
+    assert!(!output.contains("KV-E"), "{output}");
+    assert!(home.path("work/sub/new").exists() && home.path("work/new.html").exists());
+}
+
+#[test]
+fn script_cannot_read_outside_sandbox() {
+    let home = Home::new();
+    let absolute = home.path("data").display().to_string().replace('\\', "/");
+    for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute] {
+        let commands = [
+            "load FILE",
+            "source FILE",
+            "lesson FILE",
+            "latency file:FILE",
+            "balance --keys file:FILE",
+            "compare --latency file:FILE",
+            "compare --round-trips FILE",
+            "compare --delays 'w=const:1 r=file:FILE'",
+        ];
+        let output = home.run(&["run", SCRIPT], &commands.join("\n").replace("FILE", file));
+        assert_eq!(refusals(&output), commands.len(), "{output}");
+    }
+}
+
+/// A script cannot create hidden files or overwrite files either.
+#[test]
+fn script_cannot_write_outside_sandbox() {
+    let home = Home::new();
+    home.run(&["run", SCRIPT], "");
+    let before = count_files(home.0.path());
+    for file in ["../new.html", "../course/new.html", ".new.html", ".git/new.html", "old.html", "../old.html"] {
+        let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes; compare --save {file}"));
+        assert_eq!(refusals(&output), 3, "{output}");
+    }
+    assert_eq!(count_files(home.0.path()), before);
+    for file in ["old.html", "work/old.html"] {
+        assert_eq!(fs::read_to_string(home.path(file)).unwrap(), "mine");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn script_cannot_escape_via_symlink() {
+    let home = Home::new();
+    for (target, link) in [("..", "up"), ("../data", "out"), ("../new.html", "broken.html"), (".git/data", "hidden")] {
+        std::os::unix::fs::symlink(target, home.path("work").join(link)).unwrap();
+    }
+    assert!(std::process::Command::new("mkfifo").arg(home.path("work/fifo")).status().unwrap().success());
+    // The comment is read when it is recorded, and must not wait for the FIFO.
+    let script = "load out; load up/data; load hidden; load fifo; dump up/new; save broken.html --yes\n# with: --latency file:fifo";
+    let output = home.run(&["run", SCRIPT], script);
+    assert_eq!(refusals(&output), 6, "{output}");
+}
+
+#[test]
+fn all_script_sources_are_confined() {
+    let home = Home::new();
+    let (source, lesson) = (format!("source {SCRIPT}"), format!("lesson {SCRIPT}"));
+    let with_header: [&[&str]; 4] =
+        [&["run", SCRIPT], &["run", "--demo", SCRIPT], &["lesson", SCRIPT], &["-c", &lesson]];
+    let without_header: [&[&str]; 3] = [&["run", "-"], &["--ephemeral"], &["-c", &source]];
+    let headers = with_header.map(|arguments| (arguments, "# with: --latency file:../data\nput a 1\n"));
+    let loads = with_header.into_iter().chain(without_header).map(|arguments| (arguments, "load ../data\n"));
+    for (arguments, script) in loads.chain(headers) {
+        let output = home.run(arguments, script);
+        assert_eq!(refusals(&output), 1, "{arguments:?}: {output}");
+        let output = home.run(&[arguments, &["--trust"]].concat(), script);
+        assert!(refusals(&output) == 0 && !output.contains("KV-E402"), "{arguments:?}: {output}");
+    }
+    home.run(&["--data-dir", "d", "-c", "count"], "");
+    let output = home.run(&["run", "--demo", SCRIPT], "dump ../new; dump d/node1/REMOVED\n");
+    assert_eq!(output.matches("dump is not allowed in a chapter").count(), 2, "{output}");
+}
+
+#[test]
+fn trusted_commands_use_any_file() {
+    let commands = "load ../data; dump ../.new; save ../old.html --yes";
+    for arguments in [&["-c", commands][..], &["run", SCRIPT, "--trust"]] {
+        let home = Home::new();
+        let output = home.run(arguments, commands);
+        assert!(!output.contains("KV-E"), "{output}");
+        assert_eq!(fs::read_to_string(home.path(".new")).unwrap(), "1\t\n");
+        assert_ne!(fs::read_to_string(home.path("old.html")).unwrap(), "mine");
+    }
+}
+
+#[test]
+fn oversized_lesson_is_rejected() {
+    let home = Home::new();
+    fs::File::create(home.path("work/huge")).unwrap().set_len(17 << 20).unwrap();
+    for arguments in [&["lesson", "huge"][..], &["run", "--demo", "huge"]] {
+        assert!(home.run(arguments, "").contains("is larger than 16 MiB"), "{arguments:?}");
+    }
+}
+
+#[test]
+fn dump_round_trips_arbitrary_bytes() {
+    let home = Home::new();
+    let all: String = (0..=255).map(|byte| format!("\\x{byte:02x}")).collect();
+    // The last value has the largest size, and each of its bytes is escaped.
+    let largest = format!("\\n{}", "\\x00".repeat(1_023));
+    let pairs =
+        [(&*all, &*all), ("\\t", r#"\"a\"\t\"b\""#), ("note", r"one\ntwo\r"), ("plain", r"\\n"), ("z", &largest)];
+    let puts: String = pairs.iter().map(|(key, value)| format!("put \"{key}\" \"{value}\"\n")).collect();
+    let gets: String = pairs.iter().map(|(key, _)| format!("get \"{key}\" -q\n")).collect();
+    let values = |commands: String| {
+        let output = kvsim(&home.path("work")).args(["--max-value", "1KiB", "-c", &commands]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let start = output.stdout.windows(8).rposition(|bytes| bytes == b"\n5 keys\n").unwrap();
+        output.stdout[start..].to_vec()
+    };
+    assert_eq!(values(format!("{puts}dump all; count; {gets}")), values(format!("load all; count; {gets}")));
+    let dumped = text(&fs::read(home.path("work/all")).unwrap());
+    assert!(dumped.contains("\n\t\"note\"\t\"one\\ntwo\\r\"\nplain\t\\n\n"), "{dumped}");
+}
+
+/// The limit on the size of a file kills the process in the middle of the dump.
+#[cfg(unix)]
+#[test]
+fn killed_dump_leaves_no_file() {
+    let home = Home::new();
+    fs::write(home.path("work/many"), (0..20).map(|key| format!("{key}\t{:1000}\n", "")).collect::<String>()).unwrap();
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", "ulimit -c 0; ulimit -f 4; exec \"$0\" -c 'load many; dump all'", env!("CARGO_BIN_EXE_kvsim")]);
+    let output = shell.current_dir(home.path("work")).output().unwrap();
+    assert!(!output.status.success() && text(&output.stdout).contains("20 keys"), "{output:?}");
+    assert!(!home.path("work/all").exists());
+}

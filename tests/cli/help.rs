@@ -1,0 +1,205 @@
+//! Every text of `help`, every error of the grammar, completions and man pages, as a person sees them.
+
+#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
+
+use crate::cli::{kvsim, text};
+use kvsim::internals::command::grammar::SPECS;
+use kvsim::internals::command::split::statements;
+use kvsim::internals::command::{help, parse};
+
+#[test]
+fn overview() {
+    let lists = [help::HelpSubject::Basics, help::HelpSubject::Everything].map(|list| help::text(list, 80).join("\n"));
+    insta::assert_snapshot!(lists.join("\n\n--------\n\n"));
+}
+
+#[test]
+fn each_command() {
+    let all: Vec<String> =
+        SPECS.iter().map(|spec| help::text(help::HelpSubject::Command(spec), 80).join("\n")).collect();
+    insta::assert_snapshot!(all.join("\n\n--------\n\n"));
+}
+
+#[test]
+fn errors_of_the_grammar() {
+    let lines = [
+        "pt apple 1",
+        "frobnicate",
+        "\"\\xff\\x1b[2J\"",
+        "put",
+        "put apple",
+        "put apple #1",
+        "mput apple 1 banana",
+        "mget",
+        "get apple pear",
+        "count 5",
+        "put apple one two",
+        "advance 5",
+        "advance soon",
+        "advance 1000000000000000000000000000000s",
+        "put a 1 --ttl 0s",
+        "events many",
+        "events --kind elected",
+        "events 1000000000000000000000000000000",
+        "consistency most",
+        "get a --consistency qurum",
+        "addnode x --weight NaN",
+        "addnode x --weight 0",
+        "put a 1 --tll 5s",
+        "put a --b",
+        "count --all",
+        "put a 1 --ttl",
+        "get a --ttl=5s",
+        "removenode n1 --force=yes",
+        "put a 1 --ttl 1s --ttl 2s",
+        "clear --yes",
+        "help pt",
+        "load \"\\xff\"",
+        "put a \"1",
+        "put a it's",
+        "put a \"1\"2",
+        "partition node1 node2",
+        "put a \"C:\\data\"",
+        "show --key",
+        "partition node1 |",
+        "partition node1 -> node2 -> node3",
+        "heal everything",
+        "drop 5",
+        "drop 101%",
+        "drop NaN%",
+        "duplicate -1%",
+        "slow node1 ten",
+        "slow node1 0x",
+        "skew node1 soon",
+        "skew node1 +100000d",
+        "disk node1 broken",
+        "latency",
+    ];
+    let texts = lines.map(|line| {
+        let first = statements(line.as_bytes()).and_then(|mut all| all.next().expect("a statement"));
+        let error = first.and_then(parse).expect_err(line);
+        format!("{line}\n  {error}")
+    });
+    insta::assert_snapshot!(texts.join("\n"));
+}
+
+#[test]
+fn help_fits_screen_and_lists_event_kinds() {
+    for first_screen in [help::text(help::HelpSubject::Basics, 80).join("\n"), printed("--help")] {
+        assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
+        assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
+    }
+    let events = kvsim::internals::command::grammar::find("events").expect("events");
+    let flag = events.flag("--kind").expect("--kind");
+    for (kind, _) in kvsim::internals::EVENT_KINDS {
+        assert!(flag.summary.split([' ', ',', ';']).any(|word| word == kind), "{kind}");
+    }
+}
+
+/// What the program prints, which must be all there is to say.
+fn printed(arguments: &str) -> String {
+    let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+    assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()), "{arguments}");
+    text(&output.stdout)
+}
+
+#[test]
+fn help_covers_commands_and_terms() {
+    assert_eq!(printed("help"), printed("--help"));
+    assert_eq!(printed("help serve"), printed("serve --help"));
+    assert!(printed("help quorum").starts_with("A quorum is a majority"));
+    assert!(printed("help addnode").contains("Example: addnode node4"));
+    assert!(["completions", "--interactive", "--cache-entries"].iter().all(|word| printed("help all").contains(word)));
+    let unknown = kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
+    assert_eq!(text(&unknown.stderr), "KV-E401 there is no help for 'qorum'\nhint: did you mean quorum?\n");
+}
+
+#[test]
+fn subcommand_help_hides_unsupported_flags() {
+    let benchmark = printed("benchmark --help");
+    for listed in ["--in-flight <N>", "--seed <N>", "--sync <POLICY>"] {
+        assert!(benchmark.contains(listed), "{listed} is not in\n{benchmark}");
+    }
+    for refused in
+        ["--data-dir", "--ephemeral", "--cache-entries", "--timeout", "--recover", "--max-value", "--latency", "--bail"]
+    {
+        assert!(!benchmark.contains(refused), "{refused} is in\n{benchmark}");
+    }
+    assert!(!printed("completions --help").contains("--data-dir"));
+    let serve = printed("serve --help");
+    assert!(serve.contains("--seed <N>") && !serve.contains("--format") && !serve.contains("--bail"), "{serve}");
+    assert!(printed("run --help").contains("--bail"));
+}
+
+/// The flag may come before or after the subcommand.
+#[test]
+fn unsupported_global_flags_are_rejected() {
+    for arguments in ["--bail completions bash", "completions bash --bail", "man --bail", "--bail benchmark write"] {
+        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+        let said = text(&output.stderr);
+        assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
+        assert!(said.contains("does not take --bail"), "{said}");
+    }
+    for (arguments, refused) in [
+        ("serve --bail", "serve does not take --bail"),
+        ("--format json serve", "serve does not take --format"),
+        ("serve --realtime --format text", "serve does not take --format"),
+        ("serve --fast --format json", "serve --fast does not take --format"),
+        ("serve --fast --seed 2", "serve --fast does not take --seed"),
+    ] {
+        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+        assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
+        assert!(text(&output.stderr).contains(refused), "{output:?}");
+    }
+}
+
+#[test]
+fn completions_cover_commands_flags_and_values() {
+    for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
+        let script = printed(&format!("completions {shell}"));
+        // Those two shells' scripts offer no values.
+        let words: &[&str] = if matches!(shell, "elvish" | "powershell") { &[] } else { &["write_batched", "quorum"] };
+        for word in ["benchmark", "data-dir"].iter().chain(words) {
+            assert!(script.contains(word), "{word} is not in {shell}'s");
+        }
+    }
+}
+
+#[test]
+fn man_pages_cover_program_and_subcommands() {
+    let page = printed("man");
+    for part in [".TH kvsim 1", "kvsim\\-benchmark(1)", "\\-\\-data\\-dir", "KVSIM_DATA_DIR", "Exit codes"] {
+        assert!(page.contains(part), "{part} is not in\n{page}");
+    }
+    let benchmark = printed("man benchmark");
+    assert!(benchmark.contains(".TH kvsim-benchmark 1") && benchmark.contains("in\\-flight"), "{benchmark}");
+    assert!(!benchmark.contains("cache\\-entries"), "{benchmark}");
+    let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
+    assert_eq!(unknown.status.code(), Some(2));
+    assert!(text(&unknown.stderr).contains(
+        "expected one of run, demo, lesson, ui, benchmark, simulate, node, serve, client, completions, guide, man"
+    ));
+}
+
+#[test]
+fn help_fits_80_columns() {
+    for words in ["help all", "help simulate", "help hint"] {
+        assert_eq!(printed(words).lines().find(|line| line.chars().count() > 80), None, "{words}");
+    }
+    assert!(printed("help hint").contains(" events --kind hint\n"), "an example breaks between its commands");
+}
+
+#[test]
+fn demo_flag_with_number_suggests_subcommand() {
+    let refused = kvsim(&std::env::temp_dir()).args(["--demo", "3"]).output().expect("the program");
+    assert!(text(&refused.stderr).ends_with("kvsim demo 3\n"), "{}", text(&refused.stderr));
+}
+
+#[test]
+fn interactive_pipe_drops_no_line() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let lines = "kvsim> put c 3\nput a \"x\nput b 2\n";
+    let output = kvsim(directory.path()).args(["--interactive", "--ephemeral"]).write_stdin(lines).output();
+    let said = text(&output.expect("the program").stdout);
+    assert!(said.contains("is not closed") && said.contains("PUT b = 2"), "{said}");
+}

@@ -1,0 +1,428 @@
+//! The prompt in a terminal, as a person meets it: TAB, Ctrl-C, Ctrl-D, history, paste, the walkthrough.
+
+#![cfg(unix)]
+#![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use expectrl::process::unix::WaitStatus;
+use expectrl::session::OsSession;
+use expectrl::{Eof, Expect, Session};
+
+const PROMPT: &str = "kvsim> ";
+const CTRL_C: &str = "\x03";
+const CTRL_D: &str = "\x04";
+/// Between two chapters of the walkthrough.
+const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
+
+/// The prompt in `folder`, which also keeps its history.
+fn start(folder: &Path, arguments: &[&str]) -> OsSession {
+    let mut terminal = spawn(folder, arguments);
+    see(&mut terminal, PROMPT);
+    terminal
+}
+
+/// The program on a terminal, its temporary files in `folder` too.
+fn spawn(folder: &Path, arguments: &[&str]) -> OsSession {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(arguments);
+    on_terminal(folder, command)
+}
+
+fn on_terminal(folder: &Path, mut command: Command) -> OsSession {
+    command.current_dir(folder).env_remove("KVSIM_DATA_DIR");
+    command.env("XDG_STATE_HOME", folder).env("TERM", "xterm").env("NO_COLOR", "1").env("TMPDIR", folder);
+    let mut terminal = Session::spawn(command).expect("a terminal");
+    // Only a test that fails waits so long.
+    terminal.set_expect_timeout(Some(Duration::from_secs(30)));
+    terminal
+}
+
+/// Waits until `text` is on the screen, behind what was seen before. The editor draws the prompt anew as one types: a
+/// prompt says that a command is done only once its answer was seen.
+#[track_caller]
+fn see(terminal: &mut OsSession, text: &str) {
+    if let Err(error) = terminal.expect(text) {
+        panic!("{text:?} does not come: {error}");
+    }
+}
+
+/// What was printed until the program ended, and its exit code.
+fn rest_of(mut terminal: OsSession) -> (String, i32) {
+    let rest = terminal.expect(Eof).expect("the end");
+    let rest = String::from_utf8_lossy(rest.as_bytes()).into_owned();
+    match terminal.get_process().wait().expect("its end") {
+        WaitStatus::Exited(_, code) => (rest, code),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Whether a benchmark's scratch directory is in `folder`.
+fn has_scratch(folder: &Path) -> bool {
+    let names = fs::read_dir(folder).expect("the folder").map(|entry| entry.expect("an entry").file_name());
+    names.into_iter().any(|name| name.to_string_lossy().starts_with("kvsim-benchmark-"))
+}
+
+fn leave(mut terminal: OsSession) -> i32 {
+    terminal.send(CTRL_D).expect("a key");
+    end_of(terminal)
+}
+
+/// The exit code.
+fn end_of(terminal: OsSession) -> i32 {
+    rest_of(terminal).1
+}
+
+fn temporary() -> tempfile::TempDir {
+    tempfile::tempdir().expect("a temporary directory")
+}
+
+#[test]
+fn first_put_is_explained_once() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put apple red; put apple green; exit\r").expect("keys");
+    let (output, _) = rest_of(terminal);
+    assert_eq!(output.matches("tip: node2 is the first of this key's 3 replicas").count(), 1, "{output}");
+}
+
+#[test]
+fn tab_completes_commands_nodes_and_keys() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("pu\tbanana 1\r").expect("keys");
+    see(&mut terminal, "PUT banana = 1");
+    see(&mut terminal, PROMPT);
+    terminal.send("get b\t\r").expect("keys");
+    see(&mut terminal, "(2 of 3 needed)");
+    see(&mut terminal, PROMPT);
+    terminal.send("addn\t\t\r").expect("keys");
+    see(&mut terminal, "Node added: node4");
+    see(&mut terminal, PROMPT);
+    terminal.send("get banana --cons\tal\t\r").expect("keys");
+    see(&mut terminal, "(3 of 3 needed)");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn long_advance_shows_progress() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("advance 100h\r").expect("keys");
+    see(&mut terminal, " s of 360,000.000 s");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "advance stopped");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn help_wraps_to_terminal_width() {
+    let mut command = Command::new("sh");
+    // The terminal gets its default size just after the shell has started, so the shell waits for a line.
+    command.args(["-c", "read go; stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
+    let directory = temporary();
+    let mut terminal = on_terminal(directory.path(), command);
+    terminal.send("\n").expect("a key");
+    let (help, _) = rest_of(terminal);
+    assert!(help.contains("--nodes") && help.lines().all(|line| line.len() <= 50), "{help}");
+}
+
+#[test]
+fn non_utf8_line_is_dropped() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send(b"put a caf\xe9 ; put b 2\r").expect("keys");
+    see(&mut terminal, "not UTF-8");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "0 keys");
+    see(&mut terminal, PROMPT);
+    terminal.send(CTRL_D).expect("a key");
+    assert_eq!(end_of(terminal), 0);
+}
+
+#[test]
+fn ctrl_c_clears_line_ctrl_d_exits() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--data-dir", "d"]);
+    terminal.send("put a 1").expect("keys");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "0 keys");
+    see(&mut terminal, PROMPT);
+    terminal.send(CTRL_D).expect("a key");
+    see(&mut terminal, "3 logs synced in d");
+    assert_eq!(end_of(terminal), 0);
+}
+
+#[test]
+fn ctrl_c_stops_running_command() {
+    let folder = temporary();
+    let lines: String = (0..1_000_000).map(|n| format!("key{n}\tvalue {n}\n")).collect();
+    fs::write(folder.path().join("data.tsv"), lines).expect("a file");
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("load data.tsv; put after 1\r").expect("keys");
+    // The bar of progress: the load is under way.
+    see(&mut terminal, " of ");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "load stopped: the first ");
+    see(&mut terminal, " lines are acknowledged");
+    see(&mut terminal, PROMPT);
+    terminal.send("exists after; check\r").expect("keys");
+    see(&mut terminal, "false");
+    see(&mut terminal, "every checked invariant holds");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn history_persists_across_sessions() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    for (line, answer) in
+        [("put first 1\r", "PUT first = 1"), (" put secret 2\r", "PUT secret = 2"), ("history\r", "1  put first 1")]
+    {
+        terminal.send(line).expect("keys");
+        see(&mut terminal, answer);
+    }
+    see(&mut terminal, "2  history");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("\x1b[A\x1b[A\r").expect("keys");
+    see(&mut terminal, "PUT first = 1");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+    let kept = fs::read_to_string(folder.path().join("kvsim/history")).expect("the history");
+    assert!(kept.contains("put first 1") && !kept.contains("secret"), "{kept}");
+}
+
+#[test]
+fn bracketed_paste_runs_each_line() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("\x1b[200~put a 1\nput b \"two\nlines\"\ncount\n\x1b[201~\r").expect("keys");
+    see(&mut terminal, "PUT a = 1");
+    see(&mut terminal, "PUT b = two\\nlines");
+    see(&mut terminal, "2 keys");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+/// A program sends lines this way, and so does a terminal without bracketed paste.
+#[test]
+fn unbracketed_paste_runs_each_line() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put a 1\rput b \"two\rlines\"\rclear --data\ry\rput c 3\rcount\r").expect("keys");
+    for answer in ["PUT a = 1", "PUT b = two\\nlines", "cleared 2 keys", "PUT c = 3", "1 key"] {
+        see(&mut terminal, answer);
+    }
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn pasted_transcript_runs_only_commands() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\nkvsim> put b 2";
+    terminal.send(format!("\x1b[200~{session}\x1b[201~\r")).expect("keys");
+    see(&mut terminal, "PUT b = 2");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "2 keys");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn typeahead_runs_after_command() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("demo 3\r").expect("keys");
+    see(&mut terminal, "--- 3 of 7: ");
+    terminal.send("put a 1\rcount\r").expect("keys");
+    see(&mut terminal, "PUT a = 1");
+    see(&mut terminal, "1 key");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+/// Covers pasted lines, lines that the editor has buffered, and lines that it has not read yet.
+#[test]
+fn ctrl_c_discards_queued_lines() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    for lines in
+        ["clock; advance 1000h\rput a 1\rput b 2\r", "\x1b[200~clock; advance 1000h\nput a 1\nput b 2\n\x1b[201~\r"]
+    {
+        terminal.send(lines).expect("keys");
+        see(&mut terminal, "event hash");
+        terminal.send("put c 3\r").expect("keys");
+        terminal.send(CTRL_C).expect("a key");
+        see(&mut terminal, "stopped ");
+        see(&mut terminal, PROMPT);
+        terminal.send("count\r").expect("keys");
+        see(&mut terminal, "0 keys");
+        see(&mut terminal, PROMPT);
+    }
+    // A question is a part of the command that asks it.
+    terminal.send("\x1b[200~clear --data\nput a 1\n\x1b[201~\r").expect("keys");
+    see(&mut terminal, "[y/N] ");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "stopped before the rest of the line");
+    see(&mut terminal, PROMPT);
+    terminal.send("history\r").expect("keys");
+    see(&mut terminal, "  clock; advance 1000h");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "0 keys");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn clear_data_requires_confirmation() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put a 1\r").expect("keys");
+    see(&mut terminal, "PUT a = 1");
+    see(&mut terminal, PROMPT);
+    for (answer, told, left) in [
+        ("n\r", "nothing was changed", "1 key"),
+        (CTRL_C, "nothing was changed", "1 key"),
+        ("y\r", "cleared 1 key", "0 keys"),
+    ] {
+        terminal.send("clear --data\r").expect("keys");
+        see(&mut terminal, "[y/N] ");
+        terminal.send(answer).expect("keys");
+        see(&mut terminal, told);
+        see(&mut terminal, PROMPT);
+        terminal.send("count\r").expect("keys");
+        see(&mut terminal, left);
+        see(&mut terminal, PROMPT);
+    }
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn script_tables_fit_terminal_width() {
+    let folder = temporary();
+    fs::write(folder.path().join("script"), "metrics").expect("a file");
+    for (columns, has_all) in [("40", false), ("80", true), ("200", true)] {
+        for arguments in [["-c", "metrics"], ["run", "script"]] {
+            let mut command = Command::new("sh");
+            // The terminal gets a size of its own while the shell starts: it waits for that.
+            let resized = format!("read -r go && stty cols {columns} && exec \"$0\" \"$@\"");
+            command.args(["-c", &resized, env!("CARGO_BIN_EXE_kvsim")]).args(arguments);
+            let mut terminal = on_terminal(folder.path(), command);
+            terminal.send("\r").expect("a key");
+            let (text, code) = rest_of(terminal);
+            assert_eq!(code, 0, "{text}");
+            let header = text.lines().find(|line| line.starts_with("op ")).unwrap_or_default();
+            assert_eq!(header.trim_end().ends_with("max"), has_all, "{columns} columns: {text}");
+            assert_eq!(text.contains("a wider window shows"), !has_all, "{columns} columns: {text}");
+        }
+    }
+}
+
+#[test]
+fn demo_pauses_after_each_chapter() {
+    let folder = temporary();
+    let mut terminal = spawn(folder.path(), &["--demo"]);
+    for (heading, answer) in
+        [("--- 1 of 7", "\r"), ("--- 2 of 7", "5\r"), ("--- 5 of 7", "l\r"), ("  6  A stale", "b\r")]
+    {
+        see(&mut terminal, heading);
+        see(&mut terminal, MORE);
+        terminal.send(answer).expect("keys");
+    }
+    see(&mut terminal, "--- 4 of 7: ");
+    see(&mut terminal, MORE);
+    // Two answers at once.
+    terminal.send("\rq\r").expect("keys");
+    see(&mut terminal, "--- 5 of 7: ");
+    let (rest, code) = rest_of(terminal);
+    assert_eq!(code, 0);
+    assert!(rest.contains("out of date") && !rest.contains("6 of 7"), "{rest}");
+}
+
+#[test]
+fn ctrl_c_ends_demo_mid_chapter() {
+    let folder = temporary();
+    fs::write(folder.path().join("long"), "advance 1000h\n#= The end.\n").expect("a file");
+    let mut terminal = spawn(folder.path(), &["run", "--demo", "long"]);
+    see(&mut terminal, "kvsim> advance 1000h");
+    terminal.send(CTRL_C).expect("a key");
+    let (rest, code) = rest_of(terminal);
+    assert_eq!(code, 130);
+    assert!(!rest.contains("The end"), "{rest}");
+}
+
+#[test]
+fn demo_returns_to_prompt() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("demo 3\r").expect("keys");
+    see(&mut terminal, "--- 3 of 7: ");
+    see(&mut terminal, "=> Only the new node");
+    see(&mut terminal, PROMPT);
+    terminal.send("demo; count\r").expect("keys");
+    see(&mut terminal, MORE);
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "stopped before the rest of the line");
+    see(&mut terminal, PROMPT);
+    terminal.send("put a 1; count\r").expect("keys");
+    see(&mut terminal, "1 key");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn benchmark_uses_session_node_count() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
+    terminal.send("benchmark\r").expect("keys");
+    for part in ["2 nodes in one process", "4/4 simulated: ", "p99 us", "embedded store", "simulated cluster", PROMPT] {
+        see(&mut terminal, part);
+    }
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn ctrl_c_stops_benchmark_at_prompt() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("benchmark 1000000000\r").expect("keys");
+    // The first bar: the threads are at work.
+    see(&mut terminal, "write: ");
+    assert!(has_scratch(folder.path()));
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "benchmark stopped: your cluster is unchanged");
+    see(&mut terminal, PROMPT);
+    assert!(!has_scratch(folder.path()), "and it has cleaned up");
+    terminal.send("put a 1; count\r").expect("keys");
+    see(&mut terminal, "1 key");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn ctrl_c_stops_kvsim_benchmark() {
+    let folder = temporary();
+    let mut terminal = spawn(folder.path(), &["benchmark", "write", "read", "--ops", "1000000000"]);
+    see(&mut terminal, "write: ");
+    assert!(has_scratch(folder.path()));
+    terminal.send(CTRL_C).expect("a key");
+    let (rest, code) = rest_of(terminal);
+    assert_eq!(code, 1);
+    assert!(rest.contains("stopped after 0 of 2 workloads"), "{rest}");
+    assert!(!has_scratch(folder.path()));
+}

@@ -1,0 +1,177 @@
+//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/page` tests the page itself in a
+//! browser.
+
+#![cfg(unix)]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::lessons::SOLUTIONS;
+use crate::cli::{kvsim, parsed};
+
+struct Ui {
+    process: Child,
+    folder: TempDir,
+    host: String,
+    query: String,
+    updates: BufReader<TcpStream>,
+    events: Vec<Value>,
+    lines: u32,
+}
+
+/// Uses HTTP/1.0, so that the answer does not come in chunks.
+fn request(host: &str, start: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
+    let mut stream = TcpStream::connect(host).unwrap();
+    write!(stream, "{start} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    BufReader::new(stream)
+}
+
+impl Ui {
+    fn start(arguments: &[&str]) -> Ui {
+        let folder = tempfile::tempdir().unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.current_dir(folder.path());
+        command.args(["ui", "--no-open"]).args(arguments).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut process = command.spawn().unwrap();
+        let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        let (host, query) = url.strip_prefix("http://").unwrap().split_once('/').unwrap();
+        let updates = request(host, &format!("GET /updates{query}"), &format!("Host: {host}"), "");
+        Ui { process, folder, host: host.to_owned(), query: query.to_owned(), updates, events: Vec::new(), lines: 0 }
+    }
+
+    fn status(&self, start: &str, headers: &str, body: &str) -> u16 {
+        request(&self.host, start, headers, body).lines().next().unwrap().unwrap()[9..12].parse().unwrap()
+    }
+
+    fn post(&self, path: &str, body: &str) -> u16 {
+        self.status(&format!("POST {path}{}", self.query), &format!("Host: {0}\r\nOrigin: http://{0}", self.host), body)
+    }
+
+    /// Applies updates until one is as wanted, and returns it.
+    #[expect(clippy::disallowed_methods, reason = "a test that would hang fails instead")]
+    fn wait(&mut self, is_wanted: impl Fn(&Value) -> bool) -> Value {
+        let started = Instant::now();
+        for line in
+            (&mut self.updates).lines().map(Result::unwrap).take_while(|_| started.elapsed() < Duration::from_secs(300))
+        {
+            let Some(update) = line.strip_prefix("data: ").map(parsed) else { continue };
+            self.events.truncate(update["keep"].as_u64().unwrap() as usize);
+            self.events.extend_from_slice(update["events"].as_array().unwrap());
+            if is_wanted(&update) {
+                return update;
+            }
+        }
+        panic!("the update did not come");
+    }
+
+    /// Runs a line. A command behind it shows when it is done.
+    fn run(&mut self, line: &str) -> Value {
+        self.lines += 1;
+        let end = format!("where line{}.", self.lines);
+        assert_eq!([self.post("/command", line), self.post("/command", &end)], [204, 204]);
+        self.wait(|update| update["events"].to_string().contains(&end))
+    }
+
+    fn count(&self, part: &str) -> usize {
+        self.events.iter().filter(|event| event["text"].as_str().is_some_and(|text| text.contains(part))).count()
+    }
+
+    fn end(&mut self, saved: &str) -> String {
+        self.end_by(Signal::INT, saved)
+    }
+
+    fn end_by(&mut self, signal: Signal, saved: &str) -> String {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+        assert!(self.process.wait().unwrap().success());
+        fs::read_to_string(self.folder.path().join(saved)).unwrap()
+    }
+}
+
+impl Drop for Ui {
+    fn drop(&mut self) {
+        drop((self.process.kill(), self.process.wait()));
+    }
+}
+
+#[test]
+fn foreign_requests_and_file_commands_are_rejected() {
+    let mut ui = Ui::start(&[]);
+    let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
+    assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
+    for start in ["GET /", "GET /updates", "POST /command", "POST /speed", "POST /complete", "POST /stop"] {
+        for (query, headers, status) in [
+            ("", own.clone(), 403),
+            ("?token=", own.clone(), 403),
+            (&other.query, own.clone(), 403),
+            (&ui.query, "Host: example.org".to_owned(), 421),
+            (&ui.query, format!("{own}\r\nOrigin: http://example.org"), 403),
+            (&ui.query, format!("{own}\r\nSec-Fetch-Site: same-site"), 403),
+            (&ui.query, format!("{own}\r\nOrigin: http://{}", other.host), 403),
+        ] {
+            assert_eq!(
+                ui.status(&format!("{start}{query}"), &headers, "kill node1"),
+                status,
+                "{start}{query} {headers}"
+            );
+        }
+    }
+    assert_eq!(["NaN", "-1", "11"].map(|speed| ui.post("/speed", speed)), [400; 3]);
+    ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
+    assert_eq!([ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")], [6, 2, 0]);
+    assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn streamed_updates_match_recording() {
+    let mut ui = Ui::start(&[concat!(env!("CARGO_MANIFEST_DIR"), "/examples/lecture.kvsim"), "--save", "a.jsonl"]);
+    for line in ["clients 5 --for 200ms; advance 50ms", "advance 1s", "kill node1", "back", "'open"] {
+        ui.run(line);
+    }
+    assert!(ui.run("put a 1")["keep"].as_u64() > Some(100) && ui.count("lost write") == 2);
+    assert_eq!(ui.end("a.jsonl").lines().skip(1).map(parsed).collect::<Vec<_>>(), ui.events);
+}
+
+#[test]
+fn sighup_saves_session() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.run("put a 1");
+    assert!(ui.end_by(Signal::HUP, "a.kvsim").contains("\nput a 1\n"));
+}
+
+#[test]
+fn realtime_session_saves_replayable_script() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.post("/speed", "10");
+    for line in ["clients 2 --for 100ms", "kill node1", "put a 1"] {
+        let then = ui.run(line)["virtual_us"].as_u64().unwrap();
+        ui.wait(|update| update["virtual_us"].as_u64() > Some(then + 2_500_000));
+    }
+    assert_eq!(ui.run("back")["speed"], 0.0);
+    let script = ui.end("a.kvsim");
+    kvsim(ui.folder.path()).args(["run", "a.kvsim", "--save", "b.kvsim"]).output().unwrap();
+    assert_eq!(
+        fs::read_to_string(ui.folder.path().join("b.kvsim")).unwrap(),
+        script,
+        "its last line is the event hash"
+    );
+}
+
+#[test]
+fn lessons_accept_only_correct_solutions() {
+    let mut ui = Ui::start(&[]);
+    for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
+        assert_eq!(ui.run(&format!("lesson {number}"))["lesson"], "question");
+        assert_eq!(ui.run(&format!("a; {wrong}"))["lesson"], "exercise", "{wrong}");
+        assert_eq!(ui.run(&format!("again; {right}"))["lesson"], "end", "{right}");
+        assert_eq!(ui.count("Solved."), 1);
+    }
+    assert_eq!(ui.run("leave")["lesson"], Value::Null);
+}

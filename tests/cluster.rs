@@ -1,0 +1,72 @@
+//! Tests of the simulated cluster: ring changes under load, node failures, crashes, reopening and determinism. All run
+//! in virtual time. A failing seed can be replayed alone.
+
+#![cfg(feature = "cli")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod basics;
+mod campaigns;
+mod clients;
+mod clocks;
+mod crashes;
+mod determinism;
+mod disks;
+mod false_positives;
+mod faults;
+mod forced_removal;
+mod growth;
+mod hints;
+mod inspection;
+mod interruptions;
+mod leader_failover;
+mod node_failures;
+mod power_loss;
+mod rebalancing;
+mod repairs;
+mod ring_change;
+mod time_bounds;
+mod traps;
+mod views;
+mod workload;
+
+use kvsim::api::RequestOptions;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::types::Level;
+
+/// A cluster in memory with node1 to nodeN. Every event is judged.
+fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {
+    cluster_on(nodes, config, Backing::Memory)
+}
+
+fn cluster_on(nodes: u32, config: ClusterConfig, backing: Backing) -> Cluster {
+    let (mut cluster, opened) = Cluster::open(config, backing).unwrap();
+    assert!(opened.is_new);
+    cluster.watch(true);
+    for number in 1..=nodes {
+        cluster.add_node(&format!("node{number}"), 1.0).unwrap();
+    }
+    cluster
+}
+
+/// Few tokens, so that rings are quickly made.
+fn small(seed: u64) -> ClusterConfig {
+    ClusterConfig { seed, vnodes: 16, ..ClusterConfig::default() }
+}
+
+fn at(level: Level) -> RequestOptions {
+    RequestOptions { level: Some(level), ..RequestOptions::default() }
+}
+
+fn fill(cluster: &mut Cluster, keys: u64) {
+    for key in 0..keys {
+        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &at(Level::All)).unwrap();
+    }
+}
+
+#[track_caller]
+fn assert_filled(cluster: &mut Cluster, keys: u64) {
+    for key in 0..keys {
+        let read = cluster.get(format!("key{key}").as_bytes(), &RequestOptions::default()).unwrap();
+        assert_eq!(read.value, Some(format!("value{key}").into_bytes().into()));
+    }
+}

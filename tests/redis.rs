@@ -1,0 +1,8 @@
+//! `kvsim serve`, with real Redis clients, beside a real Redis server, and over HTTP.
+
+#![cfg(feature = "cli")]
+
+mod clients;
+mod fd_limit;
+mod http;
+mod oracle;
