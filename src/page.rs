@@ -1,7 +1,7 @@
 //! Pictures of a cluster: the page for the browser, its data, and SVG.
 //!
 //! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
-//! Node; `.ci/page` builds it again, compares, and tests it in Chromium.
+//! Node; `.ci/test-page` builds it again, compares, and tests it in Chromium.
 //!
 //! Tests: `svg/plots/tests.rs` covers the plots, `tests/cli/save.rs` the saved files, and `tests/cli/ui.rs` the live
 //! page.

@@ -1,4 +1,4 @@
-"""Builds a copy of the working tree that has all mutants in it, and the planted bugs: .ci/planted uses it too."""
+"""Builds a copy of the working tree that has all mutants in it, and the planted bugs: .ci/test-planted-bugs uses it too."""
 
 import hashlib
 import json

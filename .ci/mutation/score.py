@@ -49,7 +49,7 @@ def select(mutants, names):
         return [mutant for group in groups for mutant in group[:SAMPLE_PER_MODULE]]
     for name in names:
         if not any(mutant.name.startswith(name) for mutant in mutants):
-            sys.exit(f"no mutant is called {name}\nusage: .ci/mutants [sample|build|NAME..]")
+            sys.exit(f"no mutant is called {name}\nusage: .ci/mutation-score [sample|build|NAME..]")
     return [mutant for mutant in mutants if not names or mutant.name.startswith(tuple(names))]
 
 

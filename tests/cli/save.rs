@@ -204,7 +204,7 @@ fn load_is_counted_and_sampled() {
 }
 
 #[test]
-#[ignore = "takes a minute; .ci/long runs it"]
+#[ignore = "takes a minute; .ci/run-long runs it"]
 fn long_recording_stays_below_one_megabyte() {
     assert_small_under_load(2, 600);
 }

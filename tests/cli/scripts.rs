@@ -62,7 +62,7 @@ fn scripts_match_golden_output() {
 }
 
 #[test]
-#[ignore = "long: .ci/long has it"]
+#[ignore = "long: .ci/run-long has it"]
 fn script_output_is_deterministic() {
     for script in scripts() {
         assert_eq!(run(&script), run(&script), "{}", script.display());

@@ -1,4 +1,4 @@
-//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/page` tests the page itself in a
+//! The server of `kvsim ui`, tested with the requests that the page sends. `.ci/test-page` tests the page itself in a
 //! browser.
 
 #![cfg(unix)]

@@ -101,7 +101,7 @@ fn campaigns(seeds: std::ops::RangeInclusive<u64>) {
 }
 
 #[test]
-#[ignore = "long: .ci/long has it"]
+#[ignore = "long: .ci/run-long has it"]
 fn invariants_hold_under_random_faults() {
     campaigns(1..=150);
 }

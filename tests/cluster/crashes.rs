@@ -457,7 +457,7 @@ fn last_node_regains_vote_after_restart() {
 /// Crashes at the end of a removal, and again at each step of the next start. The removed node's files are deleted only
 /// after its removal is logged, so recovery never reports them missing.
 #[test]
-#[ignore = "long: .ci/long has it"]
+#[ignore = "long: .ci/run-long has it"]
 fn removal_survives_crash_during_recovery() {
     let disk = MemoryDisk::new();
     let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvsim::{Error, KeyValueStore};
 
 #[test]
-#[ignore = "long: .ci/long has it"]
+#[ignore = "long: .ci/run-long has it"]
 fn expired_keys_are_reclaimed() -> Result<(), Error> {
     let store = store()?;
     store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
@@ -14,7 +14,7 @@ fn expired_keys_are_reclaimed() -> Result<(), Error> {
 }
 
 #[test]
-#[ignore = "long: .ci/long has it"]
+#[ignore = "long: .ci/run-long has it"]
 fn removed_keys_are_reclaimed() -> Result<(), Error> {
     let store = store()?;
     store.set_many((0..SESSIONS).map(|i| (format!("session{i}"), "alive")))?;

@@ -26,7 +26,7 @@ fn calls_are_linearizable_during_ring_changes() {
 }
 
 #[test]
-#[ignore = "a million operations: .ci/long runs it"]
+#[ignore = "a million operations: .ci/run-long runs it"]
 fn million_calls_are_linearizable_during_ring_changes() {
     Scenario { operations: 1_000_000, during_changes: 100_000, filler: 50_000 }.run();
 }

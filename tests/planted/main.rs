@@ -1,5 +1,5 @@
 //! Checks that each bug of `tests/planted/bugs.rs` is caught by its named check, and that the same seeds pass without
-//! the bug. `.ci/planted` builds the program with the bugs and runs this test.
+//! the bug. `.ci/test-planted-bugs` builds the program with the bugs and runs this test.
 //!
 //! A bug of the cluster is looked for by the campaign, seed by seed from several starts, until its check speaks; where too
 //! much would have to come together for it, in a [scene](scenarios). One that no cluster can meet (its segments never roll,
@@ -53,7 +53,7 @@ enum Kind {
     Scene(fn(u64) -> Vec<String>),
 }
 
-/// What `.ci/planted core` looks for.
+/// What `.ci/test-planted-bugs core` looks for.
 const CORE: [Bug; 32] = [
     Bug::B01,
     Bug::B02,
@@ -289,7 +289,8 @@ impl Green {
 
 /// Runs the test with the bug, which fails, and without it, which passes.
 fn in_test(bug: Bug, name: &str) -> Found {
-    let program = env::var("KVSIM_UNIT_TESTS").expect("the program of the library's tests, as .ci/planted gives it");
+    let program =
+        env::var("KVSIM_UNIT_TESTS").expect("the program of the library's tests, as .ci/test-planted-bugs gives it");
     let run = |planted: Option<Bug>| {
         let mut command = Command::new(&program);
         command.args(["--exact", name]).env_remove("KVSIM_BUG").env("PROPTEST_FAILURE_PERSISTENCE", "off");

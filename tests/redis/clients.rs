@@ -2,7 +2,7 @@
 //! node-redis.
 //!
 //! What they assert is what Redis 7 does, and where redis-server is installed they are run on it too. A program that is
-//! not installed is skipped, and that is said; with `KVSIM_CLIENTS=all` it fails its test. `.ci/clients` installs all.
+//! not installed is skipped, and that is said; with `KVSIM_CLIENTS=all` it fails its test. `.ci/install-redis-clients` installs all.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]

@@ -5,7 +5,7 @@
 //! of Finding Bugs", 2010): most races need no more.
 //!
 //! A schedule that fails is left in a file, whose name is printed. With that name in `KVSIM_SCHEDULE` the test plays this
-//! one schedule: `KVSIM_SCHEDULE=.. .ci/shuttle NAME-OF-THE-TEST`.
+//! one schedule: `KVSIM_SCHEDULE=.. .ci/test-with-shuttle NAME-OF-THE-TEST`.
 
 use std::env;
 use std::path::PathBuf;

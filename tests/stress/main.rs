@@ -2,7 +2,7 @@
 //! that falls short of its minimum fails, even if every run passed.
 //!
 //! A plain run is the column for every change. `KVSIM_PROVE=hour` asks for the other one: in a release build, and one
-//! row after the other (`.ci/prove hour`). What is tried is the same each time: every part of a row draws from a
+//! row after the other (`.ci/stress-test hour`). What is tried is the same each time: every part of a row draws from a
 //! seed of its own. Only when a kill comes is the machine's choice.
 
 #![cfg(feature = "cli")]

@@ -5,7 +5,7 @@ import { createRequire } from 'node:module';
 
 export { assert };
 
-/** As `.ci/clients` has installed it. */
+/** As `.ci/install-redis-clients` has installed it. */
 export const client = createRequire(new URL('../../../target/clients/', import.meta.url));
 
 export const [url, ...others] = process.argv.slice(2);
