@@ -17,5 +17,8 @@ mod request;
 pub(crate) mod summary;
 
 pub use error::Error;
+
+pub use crate::types::{Diagnostic, ErrorCode};
+
 #[cfg(feature = "cli")]
 pub use {report::*, request::*, summary::StoredKeys};

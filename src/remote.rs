@@ -287,7 +287,12 @@ fn stopped(command: &'static str, error: CommandError) -> CommandError {
 
 /// Returns E145.
 fn unanswered(asked: String, remedy: &str) -> Error {
-    Error::NoNodeAnswered { asked, remedy: remedy.to_owned() }
+    Error::NoNodeAnswered { asked, is_write: false, remedy: remedy.to_owned() }
+}
+
+/// Returns E145 for a request that would have changed something.
+fn undelivered(asked: String, remedy: &str) -> Error {
+    Error::NoNodeAnswered { asked, is_write: true, remedy: remedy.to_owned() }
 }
 
 /// Returns the note on a peer of `--static` that is part of a cluster.

@@ -42,6 +42,7 @@ use crate::api::Error;
 use crate::cluster::ClusterConfig;
 use crate::command::CommandError;
 use crate::remote::{ClientFlags, LiveClient};
+use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
@@ -116,42 +117,49 @@ impl SessionStatus {
 }
 
 /// An error that ends a session before its lines do. The cluster is closed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum ShellError {
     /// The cluster could not be opened or closed.
-    #[error(transparent)]
-    Cluster(#[from] Error),
+    Cluster(Error),
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
-    #[error(
-        "KV-E140 {0}; omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or another --data-dir"
-    )]
     Members(String),
     /// E144: `kvsim ui` cannot listen on the port.
-    #[error("KV-E144 cannot listen on port {0}: {1}; choose another --port, or omit the flag")]
     Port(u16, io::Error),
     /// The script cannot be read, or the session cannot be saved.
-    #[error(transparent)]
-    Script(#[from] CommandError),
+    Script(CommandError),
     /// Answers cannot be written.
-    #[error("cannot write to standard output")]
-    Output(#[from] io::Error),
+    Output(io::Error),
     /// The demo cannot be written.
-    #[error(transparent)]
     Demo(io::Error),
     /// The line editor failed.
-    #[error("cannot read from the terminal")]
-    Terminal(#[from] rustyline::error::ReadlineError),
+    Terminal(rustyline::error::ReadlineError),
 }
 
+error_with_diagnostic!(
+    ShellError,
+    Cluster(Error),
+    Script(CommandError),
+    Output(io::Error),
+    Terminal(rustyline::error::ReadlineError)
+);
+
 impl ShellError {
-    /// Returns the code that users search for. A broken stream has none.
-    pub fn code(&self) -> Option<&'static str> {
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
         match self {
-            ShellError::Cluster(error) => Some(error.code()),
-            ShellError::Members(_) => Some("KV-E140"),
-            ShellError::Port(..) => Some("KV-E144"),
-            ShellError::Script(error) => error.code(),
-            ShellError::Demo(_) | ShellError::Output(_) | ShellError::Terminal(_) => None,
+            Self::Cluster(inner) => inner.diagnostic(),
+            Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
+                "omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or \
+                     another --data-dir",
+            ),
+            Self::Port(port, why) => {
+                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
+                    .hint("choose another --port, or omit the flag")
+            }
+            Self::Script(inner) => inner.diagnostic(),
+            Self::Output(why) => Diagnostic::new(None, format!("cannot write to standard output: {why}")),
+            Self::Demo(why) => Diagnostic::new(None, why.to_string()),
+            Self::Terminal(why) => Diagnostic::new(None, format!("cannot read from the terminal: {why}")),
         }
     }
 }

@@ -7,6 +7,7 @@
 
 pub(crate) mod clock;
 mod database;
+mod diagnostic;
 pub mod escape;
 mod key;
 mod limits;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
+pub(crate) use diagnostic::error_with_diagnostic;
+pub use diagnostic::{Diagnostic, ErrorCode};
 pub use key::{ByToken, Key};
 pub use limits::{
     DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, check_label,

@@ -3,9 +3,8 @@
 use clap::error::ErrorKind;
 
 use super::{command, queries};
-use crate::command::error::without_code;
 use crate::command::help::{self, HelpSubject};
-use crate::command::render::{fold, split_hint};
+use crate::command::render::fold;
 use crate::command::{UsageError, escape, topics};
 use crate::shell;
 
@@ -29,9 +28,8 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
         (_, Some(subject)) => Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n"),
         (_, None) => {
             let typed = escape::abbreviated(word.as_bytes());
-            let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.to_string();
-            let (what, hint) = split_hint(&error);
-            let text = format!("{}\nhint: {}", without_code(what, Some("KV-E401")), hint.unwrap_or_default());
+            let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.diagnostic();
+            let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
             Err(clap::Error::raw(ErrorKind::InvalidValue, text))
         }
     }

@@ -5,8 +5,9 @@ use std::process::{self, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Cli, CliCommand, command, help};
-use crate::command::escape;
-use crate::command::render::{json, split_hint};
+use crate::api::{Diagnostic, ErrorCode};
+use crate::command::render::json;
+use crate::command::{CommandError, escape};
 use crate::guide;
 use crate::server::{node, redis};
 use crate::shell::{self, LineSource, OutputFormat, SessionStatus, ShellError};
@@ -103,25 +104,37 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
     }
 }
 
-/// Prints an error with its causes, and returns the exit status.
+/// Prints an error with its hint, and returns the exit status.
 pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus {
     if let Some(error) = error.downcast_ref() {
         return print_usage_error(error);
     }
-    // Some errors quote their cause already.
-    let with_cause =
-        |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}: {cause}") };
-    let text = error.chain().map(ToString::to_string).reduce(with_cause).unwrap_or_default();
-    let code = error.downcast_ref().map(ShellError::code);
-    if let (Some(code), OutputFormat::Json) = (code, format) {
-        let _ = io::stderr().write_all(&json::failure(None, code, &text, None));
+    let diagnostic = diagnose(error);
+    if format == OutputFormat::Json && error.is::<ShellError>() {
+        let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
     } else {
-        let (problem, hint) = split_hint(&text);
-        eprint_line(problem);
-        hint.into_iter().for_each(|hint| eprint_line(&format!("hint: {hint}")));
+        eprint_line(&diagnostic.summary());
+        if let Some(hint) = &diagnostic.hint {
+            eprint_line(&format!("hint: {hint}"));
+        }
     }
-    // E140: a flag contradicts the data directory.
-    if code.flatten() == Some("KV-E140") { SessionStatus::WrongArguments } else { SessionStatus::Failed }
+    let contradicts_directory = error.is::<ShellError>() && diagnostic.code == Some(ErrorCode::SettingConflict);
+    if contradicts_directory { SessionStatus::WrongArguments } else { SessionStatus::Failed }
+}
+
+/// Describes the error of any subcommand.
+fn diagnose(error: &anyhow::Error) -> Diagnostic {
+    if let Some(error) = error.downcast_ref::<ShellError>() {
+        error.diagnostic()
+    } else if let Some(error) = error.downcast_ref::<CommandError>() {
+        error.diagnostic()
+    } else if let Some(error) = error.downcast_ref::<node::NodeError>() {
+        error.diagnostic()
+    } else if let Some(error) = error.downcast_ref::<redis::ServeError>() {
+        error.diagnostic()
+    } else {
+        Diagnostic::new(None, format!("{error:#}"))
+    }
 }
 
 /// Prints an error in the arguments, and returns the exit status. clap passes `--help` and `--version` as errors too.

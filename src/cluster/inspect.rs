@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use super::{Cluster, NodeId, Simulation};
 use crate::api::{
-    CopyState, Error, NodeReport, NodeStatus, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport,
-    StatsReport, StatusReport, StoredKeys, TokenReport,
+    CopyState, Error, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
 };
-use crate::node::Replica;
+use crate::ring::Member;
 use crate::ring::topology::Topology;
-use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
-use crate::types::{Entry, Epoch, Key, Time, Token, TokenRange, Value, Version};
+use crate::types::{Entry, Key, Token, TokenRange, Value, Version};
 
 /// The most keys that [`Simulation::each_version`] reads at once.
 const PAGE_KEYS: usize = 1_000;

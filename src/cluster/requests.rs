@@ -13,7 +13,7 @@ use crate::cluster::record::trace::TraceEvent;
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Value};
+use crate::types::{Entry, Epoch, ErrorCode, Key, Level, LimitError, Time, Value};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -375,7 +375,7 @@ impl Cluster {
 
     /// Describes why the log of a node takes no writes. The text is empty if it takes them.
     pub(super) fn log_state(&self, id: NodeId) -> &'static str {
-        let describe = |code| if code == "KV-E120" { "read-only, its disk is full" } else { FLUSH_FAILED };
+        let describe = |code| if code == ErrorCode::DiskFull { "read-only, its disk is full" } else { FLUSH_FAILED };
         self.log_error(id).map_or("", |error| describe(error.code()))
     }
 

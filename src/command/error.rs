@@ -1,98 +1,64 @@
 //! The errors of commands: bad usage (E401), a bad file (E402), or a refusal by the cluster.
-//!
-//! Each message says what happened and what changed. The advice follows the last semicolon.
 
 use std::io;
 
 use super::grammar::{self, Spec};
-use super::render::{counted, split_hint};
+use super::render::counted;
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
 use crate::api::Error;
-use crate::api::error::unchanged;
+use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
 /// A field `typed` holds the user's input, escaped and usually abbreviated.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug)]
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
-    #[error("KV-E401 {command} is not allowed in {place}; {instead}")]
     NotHere { command: &'static str, place: &'static str, instead: String },
     /// No command has this name. `meant` is the whole line with the command that was probably meant.
-    #[error("KV-E401 unknown command '{typed}'; {}", did_you_mean(.meant.as_deref(), "help lists the commands"))]
     UnknownCommand { typed: String, meant: Option<String> },
     /// The line belongs in the shell. `line` is how it reads there.
-    #[error("KV-E401 '{typed}' is not a command of this prompt; run it in your shell: {line}")]
     ShellCommand { typed: String, line: String },
     /// Neither a command nor a topic has this name.
-    #[error("KV-E401 there is no help for '{typed}'; {}", did_you_mean(*.nearest, other_help(.typed)))]
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
-    #[error("KV-E401 {} needs {name}; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
     MissingArgument { spec: &'static Spec, name: &'static str, commented: bool },
     /// There are too many arguments.
-    #[error("KV-E401 {} does not take '{typed}'; usage: {} (quote arguments that contain spaces)", .spec.name, .spec.usage())]
     ExtraArgument { spec: &'static Spec, typed: String },
     /// An argument, or the value of a flag, is of the wrong kind.
-    #[error("KV-E401 {}: '{typed}' is not {expected}; usage: {}", .spec.name, .spec.usage())]
     BadArgument { spec: &'static Spec, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
-    #[error(
-        "KV-E401 latency: '{typed}' is invalid at character {at}: expected {expected}; for example latency uniform:1,3"
-    )]
     BadLatency { typed: String, at: usize, expected: &'static str },
-    /// A value of a [`Query`](super::Query) is wrong, or conflicts with another. `problem` ends with a hint.
-    #[error("KV-E401 {command}: {problem}")]
-    BadQuery { command: &'static str, problem: String },
+    /// A value of a [`Query`](super::Query) is wrong, or conflicts with another.
+    BadQuery { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
-    #[error("KV-E401 {} has no flag '{typed}'; {} (a value that begins with -- goes in quotes, or after --)", .spec.name, did_you_mean(*.nearest, &format!("usage: {}", .spec.usage())))]
     UnknownFlag { spec: &'static Spec, typed: String, nearest: Option<&'static str> },
     /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with another.
-    #[error("KV-E401 {}: {flag} {problem}; usage: {}", .spec.name, .spec.usage())]
     BadFlag { spec: &'static Spec, flag: &'static str, problem: &'static str },
     /// A quote is not closed.
-    #[error("KV-E401 a {} is not closed: the line was not run; close it, or put the word in {}", quote_name(*.quote), other_quotes(*.quote))]
     UnclosedQuote { quote: char },
     /// Text follows a closing quote without a space.
-    #[error("KV-E401 a closing {} is followed by text: the line was not run; add a space after the quote, or quote the whole word", quote_name(*.quote))]
     TextAfterQuote { quote: char },
     /// A backslash in double quotes begins no known escape.
-    #[error(
-        "KV-E401 unknown escape {typed} in double quotes: the line was not run; write a backslash as \\\\, or use single quotes"
-    )]
     UnknownEscape { typed: String },
     /// A partition with one side names every node.
-    #[error("KV-E401 partition: no node is left for the other side; name fewer nodes")]
     NoOtherSide,
     /// The line is longer than [`MAX_LINE`].
-    #[error(
-        "KV-E401 a line has at most {MAX_LINE} bytes: the line was not run; use load to read large data from a file"
-    )]
     LineTooLong,
     /// A statement has more than [`MAX_WORDS`] words.
-    #[error(
-        "KV-E401 a command has at most {MAX_WORDS} words: the line was not run; use load to read many keys from a file"
-    )]
     TooManyWords,
     /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
-    #[error("KV-E401 clear --data deletes every key: nothing was changed; in a script, use clear --data --yes")]
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys.
-    #[error(
-        "KV-E401 {name} is a node: nothing was changed; removenode {name} removes the node, del {name} deletes the key"
-    )]
     NodeOrKey { name: String },
     /// `back` was asked to undo more changes than there are.
-    #[error("KV-E401 {}", too_few_changes(*.asked, *.there))]
     NothingToUndo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
-    #[error(
-        "KV-E401 weight {weight} times {vnodes} is {tokens} virtual nodes; choose a weight that gives 1 to {}",
-        crate::types::MAX_VNODES
-    )]
     BadWeight { weight: f64, tokens: f64, vnodes: u16 },
 }
+
+error_with_diagnostic!(UsageError);
 
 impl UsageError {
     /// Returns E401 unless `weight` times `vnodes` rounds to a valid number of virtual nodes.
@@ -154,50 +120,111 @@ impl UsageError {
             Self::UnclosedQuote { .. } | Self::TextAfterQuote { .. } | Self::LineTooLong | Self::TooManyWords => None,
         }
     }
+
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        let error = |message: String| Diagnostic::new(ErrorCode::Usage, message);
+        match self {
+            Self::NotHere { command, place, instead } => {
+                error(format!("{command} is not allowed in {place}")).hint(instead.to_owned())
+            }
+            Self::UnknownCommand { typed, meant } => error(format!("unknown command '{typed}'"))
+                .hint(did_you_mean(meant.as_deref(), "help lists the commands")),
+            Self::ShellCommand { typed, line } => error(format!("'{typed}' is not a command of this prompt"))
+                .hint(format!("run it in your shell: {line}")),
+            Self::UnknownTopic { typed, nearest } => {
+                error(format!("there is no help for '{typed}'")).hint(did_you_mean(*nearest, other_help(typed)))
+            }
+            Self::MissingArgument { spec, name, commented } => error(format!("{} needs {name}", spec.name))
+                .hint(format!("usage: {}{}", spec.usage(), comment_hint(*commented))),
+            Self::ExtraArgument { spec, typed } => error(format!("{} does not take '{typed}'", spec.name))
+                .hint(format!("usage: {} (quote arguments that contain spaces)", spec.usage())),
+            Self::BadArgument { spec, typed, expected } => {
+                error(format!("{}: '{typed}' is not {expected}", spec.name)).hint(format!("usage: {}", spec.usage()))
+            }
+            Self::BadLatency { typed, at, expected } => {
+                error(format!("latency: '{typed}' is invalid at character {at}: expected {expected}"))
+                    .hint("for example latency uniform:1,3")
+            }
+            Self::BadQuery { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
+            Self::UnknownFlag { spec, typed, nearest } => {
+                error(format!("{} has no flag '{typed}'", spec.name)).hint(format!(
+                    "{} (a value that begins with -- goes in quotes, or after --)",
+                    did_you_mean(*nearest, &format!("usage: {}", spec.usage()))
+                ))
+            }
+            Self::BadFlag { spec, flag, problem } => {
+                error(format!("{}: {flag} {problem}", spec.name)).hint(format!("usage: {}", spec.usage()))
+            }
+            Self::UnclosedQuote { quote } => {
+                error(format!("a {} is not closed: the line was not run", quote_name(*quote)))
+                    .hint(format!("close it, or put the word in {}", other_quotes(*quote)))
+            }
+            Self::TextAfterQuote { quote } => {
+                error(format!("a closing {} is followed by text: the line was not run", quote_name(*quote)))
+                    .hint("add a space after the quote, or quote the whole word")
+            }
+            Self::UnknownEscape { typed } => {
+                error(format!("unknown escape {typed} in double quotes: the line was not run"))
+                    .hint("write a backslash as \\\\, or use single quotes")
+            }
+            Self::NoOtherSide => {
+                error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
+            }
+            Self::LineTooLong => error(format!("a line has at most {MAX_LINE} bytes: the line was not run"))
+                .hint("use load to read large data from a file"),
+            Self::TooManyWords => error(format!("a command has at most {MAX_WORDS} words: the line was not run"))
+                .hint("use load to read many keys from a file"),
+            Self::NotConfirmed => error("clear --data deletes every key".to_owned())
+                .unchanged()
+                .hint("in a script, use clear --data --yes"),
+            Self::NodeOrKey { name } => error(format!("{name} is a node"))
+                .unchanged()
+                .hint(format!("removenode {name} removes the node, del {name} deletes the key")),
+            Self::NothingToUndo { there: 0, .. } => error("there is nothing to undo".to_owned())
+                .hint("back undoes commands of this session, such as put and kill"),
+            Self::NothingToUndo { asked, there } => {
+                error(format!("back {asked}: this session has made only {}", counted(*there as u64, "change")))
+                    .hint(format!("use back {there}"))
+            }
+            Self::BadWeight { weight, tokens, vnodes } => {
+                error(format!("weight {weight} times {vnodes} is {tokens} virtual nodes"))
+                    .hint(format!("choose a weight that gives 1 to {}", crate::types::MAX_VNODES))
+            }
+        }
+    }
 }
 
 /// Any failure of a command.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum CommandError {
     /// E401: the command was not understood.
-    #[error(transparent)]
-    Usage(#[from] UsageError),
+    Usage(UsageError),
     /// The cluster refused the command, or failed to execute it.
-    #[error("{}", with_nearest(.0))]
-    Cluster(#[from] Error),
+    Cluster(Error),
     /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done before.
-    #[error("KV-E402 {path}: {problem}: {changed}; {remedy}")]
     File { path: String, problem: String, changed: String, remedy: &'static str },
     /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored.
-    #[error("{} line {line} of {path}: {}", .source.code(), with_progress(&message(.source), &lines_are(line.saturating_sub(1))))]
     Load { path: String, line: u64, source: Error },
     /// The cluster refused the key with this `number` in a `fill`. The earlier keys are stored.
-    #[error("{} fill stopped at key{number}: {}", .source.code(), message(.source).replace(unchanged(true), ""))]
     Fill { number: u64, source: Error },
     /// E142: `back` or `goto` could not replay the session. The session is unchanged.
-    #[error("KV-E142 cannot go back: {why}: nothing was changed; {remedy}")]
     CannotUndo { why: String, remedy: &'static str },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
-    #[error(
-        "KV-E142 the disk failed while going back: {why}; restart kvsim: it will recover either the old or the new state"
-    )]
     UndoFailed { why: String },
     /// E143: the command needs delays, and the cluster runs without them.
-    #[error("KV-E143 {command} is not available with --fast; {instead}")]
     NeedsTime { command: &'static str, instead: &'static str },
     /// E147: this kind of cluster does not support the command.
-    #[error("KV-E147 {command} is not available on {of}; {instead}")]
     NotLive { command: &'static str, of: &'static str, instead: &'static str },
     /// E147: the command came over the network, and would open a file on the server.
-    #[error("KV-E147 {command} opens a file on the server, which a client may not do over the network; {instead}")]
     OpensFile { command: &'static str, instead: &'static str },
     /// The user interrupted the command. `holds` describes the state, and begins with its punctuation.
-    #[error("{command} stopped{holds}")]
     Stopped { command: &'static str, holds: String },
     /// The response could not be written: the reader is gone, or the disk is full.
-    #[error("cannot write the output: {0}")]
-    Output(#[from] io::Error),
+    Output(io::Error),
 }
+
+error_with_diagnostic!(CommandError, Usage(UsageError), Cluster(Error), Output(io::Error));
 
 impl CommandError {
     /// Returns E402 for the file `path`, which must be escaped.
@@ -206,44 +233,73 @@ impl CommandError {
     }
 
     /// Returns the code that users search for. An interruption and a broken output have none.
-    pub fn code(&self) -> Option<&'static str> {
+    pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            CommandError::Usage(_) => Some("KV-E401"),
+            CommandError::Usage(_) => Some(ErrorCode::Usage),
             CommandError::Cluster(error)
             | CommandError::Load { source: error, .. }
             | CommandError::Fill { source: error, .. } => Some(error.code()),
-            CommandError::File { .. } => Some("KV-E402"),
-            CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some("KV-E142"),
-            CommandError::NeedsTime { .. } => Some("KV-E143"),
-            CommandError::NotLive { .. } | CommandError::OpensFile { .. } => Some("KV-E147"),
+            CommandError::File { .. } => Some(ErrorCode::File),
+            CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
+            CommandError::NeedsTime { .. } => Some(ErrorCode::NeedsSimulation),
+            CommandError::NotLive { .. } | CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
+        }
+    }
+
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Usage(inner) => inner.diagnostic(),
+            Self::Cluster(error) => with_nearest(error),
+            Self::File { path, problem, changed, remedy } => {
+                Diagnostic::new(ErrorCode::File, format!("{path}: {problem}: {changed}")).hint(remedy.to_owned())
+            }
+            Self::Load { path, line, source } => {
+                let cause = source.diagnostic();
+                let message = format!("{} ({} acknowledged)", cause.sentence(), lines_are(line.saturating_sub(1)));
+                Diagnostic { message, says_unchanged: false, ..cause }.context(format_args!("line {line} of {path}"))
+            }
+            // The earlier keys were written, so the text must not say that nothing was changed.
+            Self::Fill { number, source } => {
+                source.diagnostic().unchanged_if(false).context(format_args!("fill stopped at key{number}"))
+            }
+            Self::CannotUndo { why, remedy } => {
+                Diagnostic::new(ErrorCode::CannotUndo, format!("cannot go back: {why}"))
+                    .unchanged()
+                    .hint(remedy.to_owned())
+            }
+            Self::UndoFailed { why } => {
+                Diagnostic::new(ErrorCode::CannotUndo, format!("the disk failed while going back: {why}"))
+                    .hint("restart kvsim: it will recover either the old or the new state")
+            }
+            Self::NeedsTime { command, instead } => {
+                Diagnostic::new(ErrorCode::NeedsSimulation, format!("{command} is not available with --fast"))
+                    .hint(instead.to_owned())
+            }
+            Self::NotLive { command, of, instead } => {
+                Diagnostic::new(ErrorCode::Unsupported, format!("{command} is not available on {of}"))
+                    .hint(instead.to_owned())
+            }
+            Self::OpensFile { command, instead } => Diagnostic::new(
+                ErrorCode::Unsupported,
+                format!("{command} opens a file on the server, which a client may not do over the network"),
+            )
+            .hint(instead.to_owned()),
+            Self::Stopped { command, holds } => Diagnostic::new(None, format!("{command} stopped{holds}")),
+            Self::Output(error) => Diagnostic::new(None, format!("cannot write the output: {error}")),
         }
     }
 }
 
-/// Returns the error's text. For an unknown node, the advice becomes the most similar name.
-fn with_nearest(error: &Error) -> String {
-    let text = error.to_string();
-    let Error::UnknownNode { label, known } = error else { return text };
-    let Some(nearest) = suggest::nearest(label, known.iter().map(String::as_str)) else { return text };
-    format!("{}; did you mean {nearest}?", split_hint(&text).0)
-}
-
-/// Returns the error's text without its code.
-pub(crate) fn message(error: &Error) -> String {
-    without_code(&error.to_string(), Some(error.code()))
-}
-
-/// Returns `text` without the `code` that it begins with.
-pub(crate) fn without_code(text: &str, code: Option<&str>) -> String {
-    code.and_then(|code| text.strip_prefix(code)).map_or(text, str::trim_start).to_owned()
-}
-
-/// Inserts the number of acknowledged lines into an error's text, before its advice.
-fn with_progress(text: &str, lines_are: &str) -> String {
-    let (what, hint) = split_hint(text);
-    let hint = hint.map_or(String::new(), |hint| format!("; {hint}"));
-    format!("{what} ({lines_are} acknowledged){hint}")
+/// Describes the error. For an unknown node, the hint becomes the most similar name.
+fn with_nearest(error: &Error) -> Diagnostic {
+    if let Error::UnknownNode { label, known } = error
+        && let Some(nearest) = suggest::nearest(label, known.iter().map(String::as_str))
+    {
+        return error.diagnostic().hint(format!("did you mean {nearest}?"));
+    }
+    error.diagnostic()
 }
 
 /// Returns a phrase such as `the first 3 lines are`.
@@ -265,13 +321,6 @@ fn other_help(typed: &str) -> &'static str {
     match typed.to_ascii_uppercase().starts_with("KV-E") {
         true => "run kvsim guide errors in your shell",
         false => "help all lists the commands and terms",
-    }
-}
-
-fn too_few_changes(asked: usize, there: usize) -> String {
-    match there {
-        0 => "there is nothing to undo; back undoes commands of this session, such as put and kill".to_owned(),
-        _ => format!("back {asked}: this session has made only {}; use back {there}", counted(there as u64, "change")),
     }
 }
 

@@ -77,11 +77,11 @@ impl Query {
 
     /// Returns E401 for this command. A hint may follow the problem after a semicolon.
     pub fn error(&self, problem: impl Into<String>) -> UsageError {
-        let (command, mut problem) = (self.spec.name, problem.into());
-        if !problem.contains("; ") {
-            problem += &format!("; kvsim {command} --help explains the flags");
-        }
-        UsageError::BadQuery { command, problem }
+        let command = self.spec.name;
+        let text: String = problem.into();
+        let usual = format!("kvsim {command} --help explains the flags");
+        let (problem, hint) = text.rsplit_once("; ").unwrap_or((&text, &usual));
+        UsageError::BadQuery { command, problem: problem.to_owned(), hint: hint.to_owned() }
     }
 }
 

@@ -24,7 +24,7 @@ pub use numbers::{bytes, chance, clock, counted, duration_literal, grouped, perc
 pub use plot::{clipped, widest};
 pub use text::TextStyle;
 pub use tips::{Tip, tip};
-pub use writer::{TextWriter, flow, fold, split_hint};
+pub use writer::{TextWriter, flow, fold};
 
 use crate::types::Time;
 

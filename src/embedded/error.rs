@@ -8,7 +8,7 @@ use std::fmt;
 use crate::api::Error as ClusterError;
 use crate::api::error::{known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
-use crate::types::LimitError;
+use crate::types::{ErrorCode, LimitError};
 
 /// The error of a failed call. Its text says what happened and what to do.
 ///
@@ -59,27 +59,42 @@ pub enum ErrorKind {
 impl Error {
     /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
-        match self.code() {
-            "KV-E130" | "KV-E131" | "KV-E132" | "KV-E140" | "KV-E401" => ErrorKind::InvalidArgument,
-            "KV-E133" | "KV-E135" => ErrorKind::NoServer,
-            "KV-E134" => ErrorKind::NameTaken,
-            "KV-E137" => ErrorKind::NotANumber,
-            "KV-E201" => ErrorKind::NoQuorum,
-            "KV-E202" => ErrorKind::Timeout,
-            "KV-E301" => ErrorKind::ChangeInProgress,
-            "KV-E302" => ErrorKind::LastServer,
-            "KV-E110" => ErrorKind::InUse,
-            "KV-E111" => ErrorKind::Forked,
-            "KV-E120" => ErrorKind::DiskFull,
-            "KV-E121" | "KV-E122" | "KV-E123" => ErrorKind::Io,
-            code if code.starts_with("KV-E10") => ErrorKind::Damaged,
+        match self.0.code() {
+            ErrorCode::InvalidKey
+            | ErrorCode::TooLarge
+            | ErrorCode::InvalidName
+            | ErrorCode::SettingConflict
+            | ErrorCode::Usage => ErrorKind::InvalidArgument,
+            ErrorCode::UnknownNode | ErrorCode::NoNodes => ErrorKind::NoServer,
+            ErrorCode::NodeExists => ErrorKind::NameTaken,
+            ErrorCode::NotANumber => ErrorKind::NotANumber,
+            ErrorCode::NoQuorum => ErrorKind::NoQuorum,
+            ErrorCode::Timeout => ErrorKind::Timeout,
+            ErrorCode::ChangeInProgress => ErrorKind::ChangeInProgress,
+            ErrorCode::LastNode => ErrorKind::LastServer,
+            ErrorCode::InUse => ErrorKind::InUse,
+            ErrorCode::Forked => ErrorKind::Forked,
+            ErrorCode::DiskFull => ErrorKind::DiskFull,
+            ErrorCode::WriteFailed | ErrorCode::AccessDenied | ErrorCode::ReadFailed => ErrorKind::Io,
+            ErrorCode::Damaged
+            | ErrorCode::MissingFiles
+            | ErrorCode::ForeignFile
+            | ErrorCode::NewerFormat
+            | ErrorCode::WrongLog
+            | ErrorCode::WrongDirectoryKind
+            | ErrorCode::DamagedMerge => ErrorKind::Damaged,
             _ => ErrorKind::ServerFailed,
         }
     }
 
+    /// Returns true if a failed write may take effect all the same. Read the key to find out.
+    pub fn is_indeterminate(&self) -> bool {
+        self.0.is_indeterminate()
+    }
+
     /// Returns the code that the text begins with, such as `KV-E201`.
     pub fn code(&self) -> &'static str {
-        self.0.code()
+        self.0.code().name()
     }
 }
 

@@ -9,10 +9,12 @@ use super::inner::{StoreInner, planned};
 use super::listing::{MergedScan, PAGE};
 use crate::api::Error;
 use crate::api::error::outcome::ReadOrWrite;
+use crate::api::error::{DISK_FULL, disk_hint};
 use crate::node::Replica;
 use crate::protocol::operation::Outcome;
 use crate::protocol::ring_change::TransferStats;
 use crate::ring::topology::Topology;
+use crate::storage::StorageError;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, RwLockReadGuard};
 use crate::types::{Entry, Key, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value, Version};
@@ -313,14 +315,15 @@ impl StoreInner {
 
 /// Rewords a hint to restart nodes. Those of `kvsim serve --fast` start and stop only with their process.
 fn reword_restart(error: Error) -> Error {
-    let (text, restart) = (error.to_string(), "start kvsim serve again");
-    if let Some((before, nodes)) = text.split_once("kill and restart ")
-        && let Some((_, after)) = nodes.split_once(", then ")
-    {
-        Error::Relayed { text: format!("{before}{restart}, then {after}") }
-    } else if let Some(before) = text.strip_suffix("restart the node") {
-        Error::Relayed { text: format!("{before}{restart}") }
-    } else {
-        error
-    }
+    let restart = "start kvsim serve again";
+    let hint = match &error {
+        Error::ReplicaDisks { is_full, is_write, .. } => disk_hint(*is_full, *is_write, restart),
+        Error::WriteTimeout { missing, .. } if missing.iter().any(|(_, why)| why == DISK_FULL) => {
+            format!("free some space, {restart}, then read the key, or write it again")
+        }
+        Error::Storage(StorageError::DiskFull { .. }) => format!("free some space, then {restart}"),
+        Error::Storage(StorageError::FlushFailed { .. }) => format!("check the disk, then {restart}"),
+        _ => return error,
+    };
+    Error::Relayed(error.diagnostic().hint(hint))
 }

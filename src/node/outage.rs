@@ -3,32 +3,46 @@
 use super::Node;
 use crate::ring::topology::Stage;
 use crate::storage::StorageError;
+use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
-/// The reason why a node cannot serve. Its text has a code, says what is wrong, and ends with what to do.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+/// The reason why a node cannot serve.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NodeOutage {
     /// Its log takes no more writes. It may still answer reads.
-    #[error(transparent)]
     Log(StorageError),
     /// Its join has not begun, or can still be aborted.
-    #[error("KV-E203 the node is not in the ring yet; wait until it has joined, or ask another node")]
     Joining,
     /// It has lost synced records, and no leader has restored it yet.
-    #[error(
-        "KV-E203 the node has lost part of its log, and is waiting for the other nodes to restore it; start the nodes \
-         that are down, remove permanently lost ones with removenode --force, or use --recover alone if this is the \
-         only member (if all are up, POST /repair on another node shows what is missing)"
-    )]
     RolledBack,
     /// It was removed, or its join was aborted.
-    #[error("KV-E203 the node is no longer in the ring; ask another node")]
     Removed,
 }
 
+error_with_diagnostic!(NodeOutage);
+
 impl NodeOutage {
-    /// Returns the code that the text begins with.
-    pub fn code(&self) -> &'static str {
-        if let NodeOutage::Log(error) = self { error.code() } else { "KV-E203" }
+    /// Returns the code of the error.
+    pub fn code(&self) -> ErrorCode {
+        if let NodeOutage::Log(error) = self { error.code() } else { ErrorCode::Unavailable }
+    }
+
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        let error = |message: String| Diagnostic::new(self.code(), message);
+        match self {
+            Self::Log(inner) => inner.diagnostic(),
+            Self::Joining => error("the node is not in the ring yet".to_owned())
+                .hint("wait until it has joined, or ask another node"),
+            Self::RolledBack => {
+                error("the node has lost part of its log, and is waiting for the other nodes to restore it".to_owned())
+                    .hint(
+                        "start the nodes that are down, remove permanently lost ones with removenode --force, or use \
+                     --recover alone if this is the only member (if all are up, POST /repair on another node \
+                     shows what is missing)",
+                    )
+            }
+            Self::Removed => error("the node is no longer in the ring".to_owned()).hint("ask another node"),
+        }
     }
 }
 

@@ -14,7 +14,6 @@ mod transfer;
 
 use self::foreign_ranges::{dropped_ranges, has_missed};
 use crate::protocol::election::{HardState, LOST_VOTE};
-use crate::protocol::hlc::is_from_future;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::witness::{LogMark, Witness};
@@ -23,6 +22,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{LogIdentity, LogPosition};
 use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use crate::types::ErrorCode;
 use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time};
@@ -364,7 +364,7 @@ impl From<StoreRefusal> for Refusal {
 
 impl From<StorageError> for Refusal {
     fn from(error: StorageError) -> Refusal {
-        if error.code() == "KV-E120" { Refusal::ReadOnly } else { Refusal::Stopped }
+        if error.code() == ErrorCode::DiskFull { Refusal::ReadOnly } else { Refusal::Stopped }
     }
 }
 

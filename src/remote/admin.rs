@@ -7,9 +7,9 @@ use serde_json::Value as Json;
 use super::backend::{items, number};
 use super::http::{NoResponse, NodeRequest};
 use super::keys::percent_encoded;
-use super::{LiveClient, NodeAddr, unanswered};
+use super::{LiveClient, NodeAddr, undelivered};
 use crate::api::movement::MoveTracker;
-use crate::api::{Error, PairReport, RepairReport, RingChangeReport};
+use crate::api::{Diagnostic, Error, PairReport, RepairReport, RingChangeReport};
 use crate::command::{Backend, Response};
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
@@ -66,7 +66,7 @@ impl LiveClient {
         }
         // All or nothing, as far as that can be known beforehand.
         if let Some((peer, _)) = self.all_pages("/status")?.iter().find(|(_, page)| page.is_none()) {
-            return Err(unanswered(format!("{peer} does not answer: nothing was changed"), "start it again"));
+            return Err(undelivered(format!("{peer} does not answer"), "start it again"));
         }
         for (done, peer) in self.routing.nodes().iter().enumerate() {
             self.post(peer, "/clear").map_err(|error| after(&self.nodes()[..done], error))?;
@@ -90,9 +90,7 @@ impl LiveClient {
             // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
             Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
             Ok(response) => response.into_json(),
-            Err(it @ NoResponse::Unreached(_)) => {
-                Err(unanswered(it.describe(node) + ": nothing was changed", "try again"))
-            }
+            Err(it @ NoResponse::Unreached(_)) => Err(undelivered(it.describe(node), "try again")),
             Err(failure) => Err(Error::WriteUnanswered { asked: failure.describe(node) }),
         }
     }
@@ -100,8 +98,12 @@ impl LiveClient {
 
 /// Adds to an error the nodes for which the command was `done` before it.
 fn after(done: &[String], error: Error) -> Error {
-    let text = format!("{error} (already done: {})", done.join(" and "));
-    if done.is_empty() { error } else { Error::Relayed { text } }
+    if done.is_empty() {
+        return error;
+    }
+    let cause = error.diagnostic();
+    let message = format!("{} (already done: {})", cause.message, done.join(" and "));
+    Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
 }
 
 fn pairs_of(result: &Json) -> Vec<PairReport> {

@@ -16,7 +16,7 @@ use ureq::http::{HeaderMap, Request};
 use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
-use crate::api::Error;
+use crate::api::{Diagnostic, Error};
 use crate::remote::Identity;
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
@@ -72,15 +72,19 @@ impl NodeResponse {
         (200..300).contains(&self.status)
     }
 
-    /// Returns the code of an error; empty if it has none.
-    pub fn code(&self) -> String {
-        self.json()["code"].as_str().unwrap_or_default().to_owned()
+    /// Returns true if the response reports an error with a code. A key that is not found has none.
+    pub fn has_code(&self) -> bool {
+        self.json()["code"].is_string()
     }
 
     /// Returns the error that the response reports, in the node's words.
     pub fn error(&self) -> Error {
-        let message = self.json()["message"].as_str().map_or(format!("HTTP status {}", self.status), str::to_owned);
-        Error::Relayed { text: format!("{} {message}", self.code()).trim_start().to_owned() }
+        let json = self.json();
+        let status = format!("HTTP status {}", self.status);
+        let text = json["message"].as_str().unwrap_or(&status);
+        // A response that does not rule out an effect may have had one.
+        let is_indeterminate = json["indeterminate"].as_bool().unwrap_or(true);
+        Error::Relayed(Diagnostic::received(json["code"].as_str(), text, json["hint"].as_str(), is_indeterminate))
     }
 
     /// Returns the body of a successful response as JSON, or else its error.

@@ -3,15 +3,14 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
-use super::{LiveClient, NodeAddr, not_static, unanswered};
-use crate::api::error::unchanged;
-use crate::api::{Error, ReadReport, RequestOptions, WriteReport};
+use super::{LiveClient, NodeAddr, not_static};
+use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, WriteReport};
 use crate::types::{Key, NodeId, Time, Version};
 
 impl LiveClient {
     pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let (node, response, took) = self.send_for_key("GET", &Key::new(key)?, Vec::new(), options)?;
-        let is_absent = response.status == 404 && response.code().is_empty();
+        let is_absent = response.status == 404 && !response.has_code();
         if !response.is_success() && !is_absent {
             return Err(response.error());
         }
@@ -73,7 +72,10 @@ impl LiveClient {
             }
             match self.http.send(&node, request.clone(), self.timeout_for(&node).min(left)) {
                 // The node is about to stop, or has yet to join. It has changed nothing, and another may do better.
-                Ok(response) if response.status >= 500 && matches!(&*response.code(), "KV-E135" | "KV-E203") => {
+                Ok(response)
+                    if response.status >= 500
+                        && matches!(response.error().code(), ErrorCode::NoNodes | ErrorCode::Unavailable) =>
+                {
                     failures.push(NoResponse::Unreached(response.error().to_string()).describe(&node));
                 }
                 Ok(response) => {
@@ -96,7 +98,7 @@ impl LiveClient {
             true => "start it again (keys on the other nodes are still available)",
             false => "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up",
         };
-        Err(unanswered(asked + unchanged(is_write), remedy))
+        Err(Error::NoNodeAnswered { asked, is_write, remedy: remedy.to_owned() })
     }
 
     /// Returns the nodes to ask for a key, in order.

@@ -212,7 +212,7 @@ fn quorum_error_is_returned_without_failover() {
     let (mut client, a, _b) = pair(move |_| Some((503, String::new(), refusal.clone())));
     let key = key_of(&client, "b");
     let error = get(&mut client, &key).unwrap_err();
-    assert_eq!((error.code(), error.to_string()), ("KV-E201", "KV-E201 no quorum: 2 answers needed".to_owned()));
+    assert_eq!((error.code().name(), error.to_string()), ("KV-E201", "KV-E201 no quorum: 2 answers needed".to_owned()));
     assert!(a.asked("GET /kv").is_empty());
 }
 

@@ -59,6 +59,7 @@ use crate::embedded::KeyValueStore;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -112,13 +113,11 @@ pub struct ServeSettings {
 }
 
 /// The reason why `kvsim serve` does not start, or stops.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum ServeError {
     /// An error of the store.
-    #[error(transparent)]
-    Store(#[from] Error),
+    Store(Error),
     /// An address cannot be bound. Nothing was changed.
-    #[error("KV-E144 cannot listen on {address}: {why}; stop the process that uses it, or choose another address")]
     Address {
         /// The address.
         address: SocketAddr,
@@ -126,8 +125,27 @@ pub enum ServeError {
         why: io::Error,
     },
     /// Waiting for events has failed. Acknowledged writes are as safe as the sync policy says.
-    #[error("KV-E121 the event loop failed: {0}: acknowledged writes are kept; restart the server")]
-    Events(#[from] io::Error),
+    Events(io::Error),
+}
+
+error_with_diagnostic!(ServeError, Store(Error), Events(io::Error));
+
+impl ServeError {
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Store(inner) => inner.diagnostic(),
+            Self::Address { address, why } => {
+                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on {address}: {why}"))
+                    .hint("stop the process that uses it, or choose another address")
+            }
+            Self::Events(why) => Diagnostic::new(
+                ErrorCode::WriteFailed,
+                format!("the event loop failed: {why}: acknowledged writes are kept"),
+            )
+            .hint("restart the server"),
+        }
+    }
 }
 
 /// Serves until the process gets a signal to end. Passes each line for the user to `print`.

@@ -1,7 +1,5 @@
 //! The interface between the HTTP server and what it serves: one node, or a whole cluster in one process.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
-
 use serde::{Deserialize, Serialize};
 
 use crate::api::Error;

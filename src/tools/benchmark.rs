@@ -37,6 +37,7 @@ pub use flags::{Flags, Format, Settings, Workload};
 use indicatif::{ProgressBar, ProgressStyle};
 use tempfile::TempDir;
 
+use crate::api::Diagnostic;
 use crate::api::Error;
 use crate::command::escape;
 use crate::command::render::{TextStyle, counted, json};
@@ -66,8 +67,11 @@ pub enum BenchError {
 impl BenchError {
     /// Returns the error as a line of JSON.
     pub fn json(&self) -> Vec<u8> {
-        let code = if let BenchError::Store(error) = self { Some(error.code()) } else { None };
-        json::failure(Some("benchmark"), code, &self.to_string(), None)
+        let diagnostic = match self {
+            BenchError::Store(error) => error.diagnostic(),
+            other => Diagnostic::new(None, other.to_string()),
+        };
+        json::failure(Some("benchmark"), &diagnostic, None)
     }
 }
 

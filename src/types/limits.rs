@@ -1,5 +1,7 @@
 //! Limits on keys, values, names and clusters, and on how much a node does at once.
 
+use super::{Diagnostic, ErrorCode, error_with_diagnostic};
+
 /// The upper bound of `--max-value`, in bytes.
 pub const MAX_VALUE_CAP: usize = 16 << 20;
 /// The default limit of a value, in bytes.
@@ -12,32 +14,41 @@ pub const MAX_NODES: usize = 1_024;
 pub const MAX_VNODES: u16 = 4_096;
 
 /// An input that is outside the limits. Nothing was changed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LimitError {
     /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN), less the prefix of a database.
-    #[error("KV-E130 a key must be 1 to {max} bytes long, not {len}; choose another key")]
     Key { len: usize, max: usize },
     /// The value is too long.
-    #[error(
-        "KV-E131 the value is too large ({len} bytes, the limit is {max}); raise --max-value (up to 16MiB) or split \
-         the value"
-    )]
     Value { len: usize, max: usize },
     /// The name of a node is invalid: see [`check_label`].
-    #[error(
-        "KV-E132 '{label}' is not a valid node name; use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a \
-         letter or digit (LOCK, FORMAT and PEERS are reserved)"
-    )]
     Label { label: String },
 }
 
+error_with_diagnostic!(LimitError);
+
 impl LimitError {
     /// Returns the error code, such as `KV-E130`.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> ErrorCode {
         match self {
-            LimitError::Key { .. } => "KV-E130",
-            LimitError::Value { .. } => "KV-E131",
-            LimitError::Label { .. } => "KV-E132",
+            LimitError::Key { .. } => ErrorCode::InvalidKey,
+            LimitError::Value { .. } => ErrorCode::TooLarge,
+            LimitError::Label { .. } => ErrorCode::InvalidName,
+        }
+    }
+
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        let error = |message: String| Diagnostic::new(self.code(), message);
+        match self {
+            Self::Key { len, max } => {
+                error(format!("a key must be 1 to {max} bytes long, not {len}")).hint("choose another key")
+            }
+            Self::Value { len, max } => error(format!("the value is too large ({len} bytes, the limit is {max})"))
+                .hint("raise --max-value (up to 16MiB) or split the value"),
+            Self::Label { label } => error(format!("'{label}' is not a valid node name")).hint(
+                "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit (LOCK, FORMAT \
+                     and PEERS are reserved)",
+            ),
         }
     }
 }

@@ -11,7 +11,7 @@ const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None
 
 #[track_caller]
 fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> &'static str {
-    result.unwrap_err().code()
+    result.unwrap_err().code().name()
 }
 
 #[test]

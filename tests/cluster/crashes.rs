@@ -301,7 +301,7 @@ fn restart_detects_missing_log() {
         disk.remove_dir_all("node3").unwrap();
         match cluster.restart("node3") {
             Err(error) => {
-                assert_eq!((recover_prefix, error.code()), (false, "KV-E102"));
+                assert_eq!((recover_prefix, error.code().name()), (false, "KV-E102"));
                 assert_eq!(cluster.restart("node3").unwrap_err().code(), "KV-E102", "nothing was begun");
                 cluster.remove_node("node3", true).unwrap();
                 cluster.add_node("node4", 1.0).unwrap();

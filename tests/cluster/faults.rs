@@ -414,7 +414,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
     let mut cluster = cluster_of(5, small(seed));
     let mut rng = Rng::from_seed(seed);
     let mut workload = Workload::new(seed, 8, 10, &[Level::Quorum, Level::One, Level::All], |error, _| {
-        matches!(error.code(), "KV-E201" | "KV-E202") || matches!(error, kvsim::api::Error::ReplicaDisks { .. })
+        matches!(error.code().name(), "KV-E201" | "KV-E202") || matches!(error, kvsim::api::Error::ReplicaDisks { .. })
     });
     for _ in 0..20 {
         break_something(&mut cluster, &mut rng, with_skew);

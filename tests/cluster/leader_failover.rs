@@ -119,7 +119,7 @@ impl Scene {
         for node in std::mem::take(&mut self.blown) {
             match self.cluster.restart(&node) {
                 Ok(_) => {}
-                Err(error) => assert!(matches!(error.code(), "KV-E133" | "KV-E136"), "{error}"),
+                Err(error) => assert!(matches!(error.code().name(), "KV-E133" | "KV-E136"), "{error}"),
             }
         }
     }

@@ -59,7 +59,7 @@ fn corrupt_log_is_refused_or_truncated() {
         cluster.advance(Time::SECOND);
         cluster.damage_disk("node3", DiskCorruption::Rot).unwrap();
         assert_eq!(cluster.damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
-        let outcome = cluster.restart("node3").map_or_else(|error| error.code(), |_| "ok");
+        let outcome = cluster.restart("node3").map_or_else(|error| error.code().name(), |_| "ok");
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
             cluster.remove_node("node3", true).unwrap();
@@ -317,8 +317,9 @@ fn power_loss_during_join_loses_nothing() {
     for seed in 0..40 {
         let mut random = Rng::from_seed(seed);
         let mut cluster = cluster_of(4, small(seed));
-        let mut clients =
-            Workload::new(seed, 8, 10, &[Level::Quorum], |error, _| matches!(error.code(), "KV-E202" | "KV-E201"));
+        let mut clients = Workload::new(seed, 8, 10, &[Level::Quorum], |error, _| {
+            matches!(error.code().name(), "KV-E202" | "KV-E201")
+        });
         clients.run_answers(&mut cluster, 60);
         cluster.start_add_node("node5", 1.0).unwrap();
         for _ in 0..random.below(400) {

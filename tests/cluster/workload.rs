@@ -171,7 +171,7 @@ impl Workload {
     }
 
     fn note_error(&mut self, error: &Error, level: Level) {
-        *self.answers.entry(error.code()).or_default() += 1;
+        *self.answers.entry(error.code().name()).or_default() += 1;
         if !(self.allowed)(error, level) {
             self.surprises.push(format!("{} at level {}", error, level.name()));
         }

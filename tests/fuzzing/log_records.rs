@@ -70,7 +70,7 @@ fn settles(disk: &MemoryDisk, is_forged: bool) {
             is_one_store(disk);
         }
         Err(error) => {
-            assert!(error.code().starts_with("KV-E10"), "{error}");
+            assert!(error.code().name().starts_with("KV-E10"), "{error}");
             assert_eq!(disk.dump(), before, "refused, and changed: {error}");
             if let Ok((recovered, records)) = open(disk, true) {
                 assert!(recovered.set_aside.is_some());

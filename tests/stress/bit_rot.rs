@@ -65,7 +65,7 @@ fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
             tally.cut += 1;
             return is_whole(&context, cluster);
         }
-        Err(error) => error.code(),
+        Err(error) => error.code().name(),
     };
     assert_eq!(image.dump(), before, "{context}: refused, and changed");
     match (open(&image, true), code) {
@@ -85,7 +85,7 @@ fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
         }
         // What is not known for a log of this node nobody may touch.
         (Err(error), "KV-E103" | "KV-E104") => {
-            assert!(bit / 8 < 12 && error.code() == code, "{context}: {error}");
+            assert!(bit / 8 < 12 && error.code().name() == code, "{context}: {error}");
             tally.untouchable += 1;
         }
         (opened, _) => panic!("{context}: {code}, then {:?}", opened.map(|(_, opened)| opened)),

@@ -214,7 +214,7 @@ impl Work {
         // What it promised is lost too.
         let expected = State { recovering: true, ballot: Some(Vec::new()), ..good.clone() };
         match open(Arc::new(disk.after_kill()), options(self.sync, self.segment_bytes, false)) {
-            Err(error) => assert!(matches!(error.code(), "KV-E101" | "KV-E102"), "{story}: {error}"),
+            Err(error) => assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{story}: {error}"),
             Ok((store, restored)) => assert_eq!(State::of(&store, restored), expected, "{story}"),
         }
         let (store, restored) = open(Arc::new(disk.after_kill()), self.options()).unwrap();

@@ -135,7 +135,7 @@ fn judge(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record], exp
     let context = || format!("{} of {} bytes, should be {expected:?}", segment.name, bytes.len());
     match (opened, expected) {
         (Err(error), Expected::Refused(codes)) => {
-            assert!(codes.contains(&error.code()), "{}: {error}", context());
+            assert!(codes.contains(&error.code().name()), "{}: {error}", context());
             let mut before = disk.dump();
             before.insert(segment.name.clone(), bytes.to_vec());
             assert!(image.dump() == before, "{}: refused, and changed", context());

@@ -67,12 +67,16 @@ fn messages_match_snapshot() {
         Error::Setting { setting: "copies", given: 9, least: 1, most: 7 },
         Error::EmptyPath,
         Error::TwoSides { label: label() },
-        Error::NoNodeAnswered { asked: "node node1 does not answer".to_owned(), remedy: "start it".to_owned() },
+        Error::NoNodeAnswered {
+            asked: "node node1 does not answer".to_owned(),
+            is_write: false,
+            remedy: "start it".to_owned(),
+        },
         Error::WriteUnanswered { asked: "node node1 does not answer".to_owned() },
         Error::Forked,
     ];
     for error in &all {
-        assert!(error.to_string().starts_with(error.code()), "{error}");
+        assert!(error.to_string().starts_with(error.code().name()), "{error}");
     }
     insta::assert_snapshot!(all.map(|error| error.to_string()).join("\n"));
 }

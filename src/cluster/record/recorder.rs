@@ -257,7 +257,7 @@ impl Recorder {
             ) => (acks.clone(), None, None, None),
             Err(_) => (Vec::new(), None, None, None),
         };
-        let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(Error::code));
+        let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(|error| error.code().name()));
         let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), sim.now, || end);
         self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(OpReport::Written(_)))));
@@ -268,7 +268,7 @@ impl Recorder {
             let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
             self.mark_operation(sim, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
         } else if let Err(error) = answer {
-            let describe = || format!("{name}: {}", error.to_string().split("; ").next().unwrap_or_default());
+            let describe = || format!("{name}: {}", error.diagnostic().summary());
             self.mark_operation(sim, op, key, Sample::Failed, &[None], describe);
         }
     }

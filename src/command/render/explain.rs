@@ -155,7 +155,7 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
                 out.line(&format!("repaired before the answer: {}", read.repaired.join(" ")));
             }
         }
-        Err(error) => out.failure(&error.to_string()),
+        Err(error) => out.failure(&error.diagnostic()),
     }
 }
 

@@ -10,11 +10,12 @@ use serde_json::{Map, Value, json};
 
 use super::{TimeBase, findings};
 use crate::api::{
-    CheckReport, DiskFault, Explanation, Fault, FaultReport, LeaderReport, LostWrite, MemberViewReport, MessageEnd,
-    MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy,
-    RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteReport, WriteSummary,
+    CheckReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport, LeaderReport, LostWrite,
+    MemberViewReport, MessageEnd, MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport,
+    RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteReport,
+    WriteSummary,
 };
-use crate::command::error::{CommandError, message, without_code};
+use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{SPECS, Spec};
 use crate::command::help::HelpSubject;
@@ -29,15 +30,19 @@ pub fn render(command: &str, response: &Response) -> Vec<u8> {
 
 /// Returns the line for a command's error. See [`failure`] for the arguments.
 pub fn error(command: Option<&str>, error: &CommandError, line: Option<u64>) -> Vec<u8> {
-    failure(command, error.code(), &error.to_string(), line)
+    failure(command, &error.diagnostic(), line)
 }
 
 /// Returns the line for any error.
 ///
 /// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
-pub fn failure(command: Option<&str>, code: Option<&str>, text: &str, line_number: Option<u64>) -> Vec<u8> {
-    let error = json!({ "command": command, "ok": false, "code": code, "message": without_code(text, code) });
-    line(&merge([error, optional("line", line_number)]))
+pub fn failure(command: Option<&str>, error: &Diagnostic, line_number: Option<u64>) -> Vec<u8> {
+    line(&merge([json!({ "command": command, "ok": false }), error_fields(error), optional("line", line_number)]))
+}
+
+/// Returns the code of an error, and its text without the code.
+pub fn error_fields(error: &Diagnostic) -> Value {
+    json!({ "code": error.code.map(ErrorCode::name), "message": error.without_code() })
 }
 
 /// Serializes `value` as one line that is safe for terminals, with its line end.
@@ -186,7 +191,7 @@ fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Va
 }
 
 fn cluster_error(error: &crate::api::Error) -> Value {
-    json!({ "code": error.code(), "message": message(error) })
+    error_fields(&error.diagnostic())
 }
 
 /// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under `name_base64`.

@@ -6,7 +6,7 @@ use super::{
     metrics, nodes, percent, ring, ring_change, show,
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
-use crate::command::error::{CommandError, without_code};
+use crate::command::error::CommandError;
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::{escape, help};
 use crate::types::Time;
@@ -39,18 +39,12 @@ pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
 /// Returns the text of an error: the code and what happened, then a hint on a line of its own.
 pub fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
     let mut out = TextWriter::new(style);
-    out.failure(&error_line(error, line));
+    let diagnostic = error.diagnostic();
+    out.failure(&match line {
+        Some(line) => diagnostic.context(format_args!("line {line}")),
+        None => diagnostic,
+    });
     out.into_bytes()
-}
-
-/// Returns an error as one line: the code, the `line` of the script, and the message.
-pub fn error_line(error: &CommandError, line: Option<u64>) -> String {
-    let text = error.to_string();
-    match (error.code(), line) {
-        (Some(code), Some(line)) => format!("{code} line {line}: {}", without_code(&text, Some(code))),
-        (None, Some(line)) => format!("line {line}: {text}"),
-        _ => text,
-    }
 }
 
 fn write_response(out: &mut TextWriter, response: &Response) {
@@ -246,7 +240,11 @@ fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, wr
     for KeyResult { key, result } in results {
         match result {
             Ok(report) => (succeeded, took) = (succeeded + 1, took.plus(write(out, report))),
-            Err(error) => out.failure(&format!("{}: {error}", escape::word(key))),
+            Err(error) => {
+                let diagnostic = error.diagnostic();
+                out.error(&format!("{}: {}", escape::word(key), diagnostic.summary()));
+                out.hint(&diagnostic);
+            }
         }
     }
     out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));

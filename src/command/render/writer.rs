@@ -5,6 +5,7 @@ use console::{Alignment, pad_str};
 
 use super::text::with_prefix;
 use super::{TextStyle, TimeBase, widest};
+use crate::api::Diagnostic;
 use crate::command::escape;
 
 /// A buffer for text output. It escapes all text, and only it adds colour.
@@ -58,10 +59,16 @@ impl TextWriter {
     }
 
     /// Adds an error message, with its hint on a line of its own.
-    pub fn failure(&mut self, error: &str) {
-        let (what, hint) = split_hint(error);
-        self.error(what);
-        hint.into_iter().for_each(|hint| self.line(&format!("hint: {hint}")));
+    pub fn failure(&mut self, error: &Diagnostic) {
+        self.error(&error.summary());
+        self.hint(error);
+    }
+
+    /// Adds the hint of an error, if it has one.
+    pub(super) fn hint(&mut self, error: &Diagnostic) {
+        if let Some(hint) = &error.hint {
+            self.line(&format!("hint: {hint}"));
+        }
     }
 
     /// Adds a value and a line end without escaping. Never use this for a terminal.
@@ -133,20 +140,6 @@ impl TextWriter {
 
 /// The number of columns that a table keeps in the narrowest window.
 const MIN_COLUMNS: usize = 4;
-
-/// The most semicolons that are tried as the start of a hint.
-const MAX_SEMICOLONS: usize = 16;
-
-/// Splits an error message at its last semicolon, into what happened and what to do. A semicolon in parentheses
-/// separates commands to type, and stays in the hint.
-pub fn split_hint(error: &str) -> (&str, Option<&str>) {
-    let is_outside = |at: &usize| error[*at..].matches(')').count() <= error[*at..].matches('(').count();
-    let semicolons = || error.rmatch_indices("; ").map(|(at, _)| at).take(MAX_SEMICOLONS);
-    match semicolons().find(is_outside).or_else(|| semicolons().next()) {
-        Some(at) => (&error[..at], Some(&error[at + "; ".len()..])),
-        None => (error, None),
-    }
-}
 
 /// Breaks `text` between words into lines of at most `width` characters. Indents the lines after the first.
 ///

@@ -78,8 +78,9 @@ pub async fn serve(
 
 /// Tells a client that there are too many connections.
 pub async fn turn_away(stream: TcpStream, HttpLimits { connections, answer, .. }: HttpLimits) {
-    let why = format!("the limit of {connections} connections is reached; try again when some have closed");
-    BufferedStream { stream, unread: BytesMut::new() }.reject(&HttpError::busy(&why), answer).await;
+    let why = format!("the limit of {connections} connections is reached");
+    let error = HttpError::busy(&why, "try again when some have closed");
+    BufferedStream { stream, unread: BytesMut::new() }.reject(&error, answer).await;
 }
 
 /// Lets hyper serve the request whose head is at the front of `stream`.
@@ -143,7 +144,8 @@ async fn call_within_memory(
         (&server.client_memory, server.limits.max_value)
     };
     let reserve = |bytes: usize| memory.reserve(if bytes > SMALL_BODY { bytes } else { 0 });
-    let refusal = || HttpError::busy("other request bodies are using all available memory; try again").into_response();
+    let refusal =
+        || HttpError::busy("other request bodies are using all available memory", "try again").into_response();
     // A chunked body may become as long as the handler allows.
     let announced = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
     let Some(_body) = reserve(announced.map_or(max_body, |length| length.min(max_body))) else { return Ok(refusal()) };

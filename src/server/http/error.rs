@@ -1,33 +1,33 @@
-//! Error responses: a status, and the JSON that the prompt prints for errors.
+//! Error responses: a status, and the JSON that the prompt prints for errors, with two more fields.
 
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 
 use super::counters::HostileKind;
 use super::{ISOLATION_HEADERS, JSON};
-use crate::api::Error;
+use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::render::json;
 
 /// The response to a request that has failed.
 #[derive(Debug)]
 pub struct HttpError {
     pub status: StatusCode,
-    code: Option<&'static str>,
-    text: String,
+    error: Diagnostic,
     /// The count of hostile requests that it adds to, if any.
     pub kind: Option<HostileKind>,
 }
 
 impl HttpError {
-    pub fn new(status: StatusCode, code: Option<&'static str>, text: String) -> HttpError {
-        HttpError { status, code, text, kind: None }
+    pub fn new(status: StatusCode, error: Diagnostic) -> HttpError {
+        HttpError { status, error, kind: None }
     }
 
     /// Returns the error for a mistake of the client that is not about a key, a value or a node.
     pub fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
-        HttpError::new(status, Some("KV-E401"), format!("KV-E401 {what}; {remedy}"))
+        HttpError::new(status, Diagnostic::new(ErrorCode::Usage, what).hint(remedy))
     }
 
     pub fn bad_request(what: &str, remedy: &str) -> HttpError {
@@ -35,8 +35,11 @@ impl HttpError {
     }
 
     /// Returns the error for a request that exceeds the server's capacity.
-    pub fn busy(why: &str) -> HttpError {
-        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some("KV-E203"), format!("KV-E203 busy: {why}"))
+    pub fn busy(why: &str, remedy: &str) -> HttpError {
+        HttpError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            Diagnostic::new(ErrorCode::Unavailable, format!("busy: {why}")).hint(remedy),
+        )
     }
 
     /// Returns the error for a request that no well-behaved client makes. `TooLarge` is about its head.
@@ -80,24 +83,30 @@ impl HttpError {
     }
 
     fn body(&self) -> Vec<u8> {
-        json::failure(None, self.code, &self.text, None)
+        // With these two fields, a client can take the error apart again.
+        let parts = json!({ "hint": self.error.hint, "indeterminate": self.error.is_indeterminate });
+        json::line(&json::merge([json!({ "command": null, "ok": false }), json::error_fields(&self.error), parts]))
     }
 }
 
 impl From<Error> for HttpError {
     fn from(error: Error) -> HttpError {
         let status = match error.code() {
-            "KV-E130" | "KV-E132" | "KV-E401" => StatusCode::BAD_REQUEST,
-            "KV-E131" => StatusCode::PAYLOAD_TOO_LARGE,
-            "KV-E133" => StatusCode::NOT_FOUND,
-            "KV-E134" | "KV-E301" | "KV-E302" => StatusCode::CONFLICT,
-            "KV-E135" | "KV-E136" | "KV-E201" | "KV-E203" | "KV-E204" => StatusCode::SERVICE_UNAVAILABLE,
-            "KV-E143" | "KV-E147" => StatusCode::NOT_IMPLEMENTED,
-            "KV-E202" => StatusCode::GATEWAY_TIMEOUT,
-            "KV-E120" => StatusCode::INSUFFICIENT_STORAGE,
+            ErrorCode::InvalidKey | ErrorCode::InvalidName | ErrorCode::Usage => StatusCode::BAD_REQUEST,
+            ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            ErrorCode::UnknownNode => StatusCode::NOT_FOUND,
+            ErrorCode::NodeExists | ErrorCode::ChangeInProgress | ErrorCode::LastNode => StatusCode::CONFLICT,
+            ErrorCode::NoNodes
+            | ErrorCode::NodeState
+            | ErrorCode::NoQuorum
+            | ErrorCode::Unavailable
+            | ErrorCode::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::NeedsSimulation | ErrorCode::Unsupported => StatusCode::NOT_IMPLEMENTED,
+            ErrorCode::Timeout => StatusCode::GATEWAY_TIMEOUT,
+            ErrorCode::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        HttpError::new(status, Some(error.code()), error.to_string())
+        HttpError::new(status, error.diagnostic())
     }
 }
 

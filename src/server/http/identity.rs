@@ -1,12 +1,9 @@
 //! Rejects a request that names another node.
 
-use std::fmt;
-
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 
 use super::error::HttpError;
 use crate::remote::identity::{CLUSTER, Identity, NODE};
-use crate::types::NodeId;
 
 /// Rejects a request that is for another node.
 pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {

@@ -15,7 +15,7 @@ use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::Error;
+use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
@@ -78,7 +78,7 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     let quorum = quorum_headers(&quorum);
     let Some(read) = read else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
-        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, None, what)).into_response());
+        return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what))).into_response());
     };
     let etag = etag(read.version);
     if request::has_version(&headers, &etag) {
@@ -136,7 +136,7 @@ async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
         "the repair skipped {} (not answering, or unable to write); bring all nodes back, then repair again",
         left_out.join(" ")
     );
-    let error = json!({ "ok": false, "code": "KV-E136", "message": message });
+    let error = json!({ "ok": false, "code": ErrorCode::NodeState.name(), "message": message });
     Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
 }
 
@@ -163,8 +163,7 @@ fn key_json(listed: &KeyListing) -> serde_json::Value {
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     // Load balancers and scripts expect this status, whatever the reason.
-    let unavailable =
-        |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some(error.code()), error.to_string());
+    let unavailable = |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, error.diagnostic());
     app.service.health().await.map_err(unavailable)?;
     Ok("ok\n".into_response())
 }

@@ -163,8 +163,8 @@ impl UiState {
     }
 
     fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
-        let why = "too many commands are queued; wait for the running command, or stop it";
-        self.inputs.try_send(input).map_err(|_| HttpError::busy(why))?;
+        let busy = |_| HttpError::busy("too many commands are queued", "wait for the running command, or stop it");
+        self.inputs.try_send(input).map_err(busy)?;
         Ok(StatusCode::NO_CONTENT)
     }
 

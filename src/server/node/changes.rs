@@ -202,9 +202,7 @@ impl NodeLoop {
                 }
                 (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
             },
-            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
-                Err(Error::Relayed { text: STEPPED_DOWN.to_owned() })
-            }
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => Err(Error::LeaderSteppedDown),
             _ => return None,
         })
     }
@@ -260,8 +258,6 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "writes that only a dead node still had are lost; no other node can list them",
     "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
 ];
-const STEPPED_DOWN: &str =
-    "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; check /ring";
 /// The longest wait of an RPC for an election, or for the leader's own task to end.
 const QUEUE_TIMEOUT: Time = Time(10_000_000);
 const MAX_QUEUED: usize = 16;

@@ -2,79 +2,110 @@
 
 use crate::api::Error;
 use crate::storage::StorageError;
+use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
-/// An error of `kvsim node`. Its text has a code, what happened and what to do. Those with a code here change nothing.
-#[derive(Debug, thiserror::Error)]
+/// An error of `kvsim node`. Nothing was changed, unless it is one of the cluster.
+#[derive(Debug)]
 pub enum NodeError {
     /// An error that the client of a cluster can meet too.
-    #[error(transparent)]
-    Cluster(#[from] Error),
+    Cluster(Error),
     /// The operating system refuses the port, or the threads that serve it.
-    #[error("KV-E144 cannot listen on port {0}: {1}; stop the process that uses it, or choose another port")]
     Port(u16, std::io::Error),
     /// The node to join through does not answer.
-    #[error("KV-E145 no node answers at {address}: {why}; start it first, or omit --join to start a new cluster")]
     NoContact { address: String, why: String },
     /// `--join` names the port of the node itself.
-    #[error(
-        "KV-E145 --join {address} is this node's own address; give the address of a running node, or omit --join to \
-         start a new cluster"
-    )]
     OwnAddress { address: String },
-    /// The cluster refuses the join. The text is that of its error, with the code.
-    #[error("{0}")]
-    Refused(String),
+    /// The cluster refuses the join.
+    Refused(Diagnostic),
     /// A process without files has the name of a member. It may be that member, after the loss of its directory.
-    #[error(
-        "KV-E134 the cluster already has a node '{label}'; choose another name with --id, or, if that node has lost \
-         its files, rebuild it with --recover prefix --join {address}"
-    )]
     NameTaken { label: String, address: String },
     /// The directory belongs to a node that was removed.
-    #[error("KV-E146 '{label}' has left its cluster; remove {directory} to use it for a new node")]
     HasLeft { label: String, directory: String },
     /// Neither the log nor the saved addresses say which member the directory belongs to.
-    #[error(
-        "KV-E102 {directory} has lost the member ID of '{label}'; move it away, and start the node with --join \
-         HOST:PORT --recover prefix"
-    )]
     NoIdentity { label: String, directory: String },
     /// `--recover` was given without a directory, and without a node that could restore this one.
-    #[error(
-        "KV-E102 there is no node to recover in {directory}; add --join HOST:PORT to rebuild it from the others, or \
-         omit --recover to start a new cluster"
-    )]
     NothingToRecover { directory: String },
     /// The directory is that of an embedded store, or something else was put into it.
-    #[error(
-        "KV-E106 {directory} holds several nodes ({labels}), but kvsim node runs only one; open it with kvsim serve \
-         --fast, or choose another --data-dir"
-    )]
     SeveralNodes { labels: String, directory: String },
     /// `--join` names a node of another cluster than the directory's.
-    #[error(
-        "KV-E140 --join {address} conflicts with {directory}, which belongs to another cluster; join a node of the \
-         directory's cluster, or choose another --data-dir"
-    )]
     OtherCluster { address: String, directory: String },
     /// `--recover alone` was given, and another node of the cluster answers.
-    #[error(
-        "KV-E140 --recover alone is not allowed: the node at {address} belongs to the same cluster; use --recover \
-         prefix"
-    )]
     NotAlone { address: String },
     /// Another process is this node already.
-    #[error(
-        "KV-E148 node '{label}' is already running at {address}; stop that process first, or remove {directory} if it \
-         is a copy, and join as a new node"
-    )]
     Running { label: String, address: String, directory: String },
     /// `--id` differs from the name that the directory has kept.
-    #[error(
-        "KV-E140 --id {given} conflicts with {directory}, which belongs to node '{kept}'; omit the flag, or choose \
-         another --data-dir"
-    )]
     OtherId { given: String, kept: String, directory: String },
+}
+
+error_with_diagnostic!(NodeError, Cluster(Error));
+
+impl NodeError {
+    /// Describes the error for a user.
+    pub fn diagnostic(&self) -> Diagnostic {
+        match self {
+            Self::Cluster(inner) => inner.diagnostic(),
+            Self::Port(port, why) => {
+                Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
+                    .hint("stop the process that uses it, or choose another port")
+            }
+            Self::NoContact { address, why } => {
+                Diagnostic::new(ErrorCode::NoAnswer, format!("no node answers at {address}: {why}"))
+                    .hint("start it first, or omit --join to start a new cluster")
+            }
+            Self::OwnAddress { address } => {
+                Diagnostic::new(ErrorCode::NoAnswer, format!("--join {address} is this node's own address"))
+                    .hint("give the address of a running node, or omit --join to start a new cluster")
+            }
+            Self::Refused(diagnostic) => diagnostic.clone(),
+            Self::NameTaken { label, address } => {
+                Diagnostic::new(ErrorCode::NodeExists, format!("the cluster already has a node '{label}'")).hint(
+                    format!(
+                        "choose another name with --id, or, if that node has lost its files, rebuild it with \
+                     --recover prefix --join {address}"
+                    ),
+                )
+            }
+            Self::HasLeft { label, directory } => {
+                Diagnostic::new(ErrorCode::NodeLeft, format!("'{label}' has left its cluster"))
+                    .hint(format!("remove {directory} to use it for a new node"))
+            }
+            Self::NoIdentity { label, directory } => {
+                Diagnostic::new(ErrorCode::MissingFiles, format!("{directory} has lost the member ID of '{label}'"))
+                    .hint("move it away, and start the node with --join HOST:PORT --recover prefix")
+            }
+            Self::NothingToRecover { directory } => {
+                Diagnostic::new(ErrorCode::MissingFiles, format!("there is no node to recover in {directory}")).hint(
+                    "add --join HOST:PORT to rebuild it from the others, or omit --recover to start a new cluster",
+                )
+            }
+            Self::SeveralNodes { labels, directory } => Diagnostic::new(
+                ErrorCode::WrongDirectoryKind,
+                format!("{directory} holds several nodes ({labels}), but kvsim node runs only one"),
+            )
+            .hint("open it with kvsim serve --fast, or choose another --data-dir"),
+            Self::OtherCluster { address, directory } => Diagnostic::new(
+                ErrorCode::SettingConflict,
+                format!("--join {address} conflicts with {directory}, which belongs to another cluster"),
+            )
+            .hint("join a node of the directory's cluster, or choose another --data-dir"),
+            Self::NotAlone { address } => Diagnostic::new(
+                ErrorCode::SettingConflict,
+                format!("--recover alone is not allowed: the node at {address} belongs to the same cluster"),
+            )
+            .hint("use --recover prefix"),
+            Self::Running { label, address, directory } => {
+                Diagnostic::new(ErrorCode::AlreadyRunning, format!("node '{label}' is already running at {address}"))
+                    .hint(format!(
+                        "stop that process first, or remove {directory} if it is a copy, and join as a new node"
+                    ))
+            }
+            Self::OtherId { given, kept, directory } => Diagnostic::new(
+                ErrorCode::SettingConflict,
+                format!("--id {given} conflicts with {directory}, which belongs to node '{kept}'"),
+            )
+            .hint("omit the flag, or choose another --data-dir"),
+        }
+    }
 }
 
 impl From<StorageError> for NodeError {

@@ -74,7 +74,7 @@ impl NodeHandle {
         let (identity, address) = (Identity { node: Some(leader.node), ..self.identity }, leader.address.clone());
         let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
         forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?.map_err(|error| match error {
-            RpcError::Refused(text) => Error::Relayed { text },
+            RpcError::Refused(diagnostic) => Error::Relayed(diagnostic),
             error => failed(&format!("{} does not answer: {error}", leader.address)),
         })
     }

@@ -10,8 +10,7 @@ use super::event_loop::NodeInput;
 use super::handle::NodeHandle;
 use super::rpc::{JoinResponse, Rpc, RpcError, RpcRequest};
 use super::{NodeError, NodeSettings};
-use crate::api::Error;
-use crate::api::error::unchanged;
+use crate::api::{Error, ErrorCode};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::Identity;
 use crate::storage::StorageError;
@@ -166,18 +165,20 @@ fn join(
                     return serde_json::from_value(response)
                         .map_err(|it| NodeError::NoContact { address, why: why(it) });
                 }
-                Err(RpcError::Refused(text)) => {
+                Err(RpcError::Refused(refusal)) => {
                     // A joining node has no data that could have changed.
-                    let text = text.replace(unchanged(true), "");
+                    let refusal = refusal.unchanged_if(false);
                     // Only a new directory can become that of a member, and only under the member's exact name.
                     let can_rebuild = dir.is_none() && settings.data_dir.is_some();
-                    if can_rebuild && text.starts_with(&format!("KV-E134 node '{label}'")) {
+                    let own_name_taken = Error::NodeExists { label: label.clone() }.diagnostic();
+                    if can_rebuild && refusal == own_name_taken {
                         return Err(NodeError::NameTaken { label, address });
                     }
-                    if !TRANSIENT_CODES.iter().any(|code| text.starts_with(code)) || clock.now() >= JOIN_TIMEOUT {
-                        return Err(NodeError::Refused(text));
+                    if !refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code)) || clock.now() >= JOIN_TIMEOUT
+                    {
+                        return Err(NodeError::Refused(refusal));
                     }
-                    (settings.print)(&format!("{address} replied: {text}; retrying"));
+                    (settings.print)(&format!("{address} replied: {refusal}; retrying"));
                     None
                 }
                 Err(RpcError::OtherNode) => Some(NodeError::OtherCluster { address, directory: settings.place() }),
@@ -192,7 +193,8 @@ fn join(
 }
 
 /// The errors that pass by themselves: there is no leader yet, or the ring is changing.
-const TRANSIENT_CODES: [&str; 4] = ["KV-E136", "KV-E203", "KV-E204", "KV-E301"];
+const TRANSIENT_CODES: [ErrorCode; 4] =
+    [ErrorCode::NodeState, ErrorCode::Unavailable, ErrorCode::NoLeader, ErrorCode::ChangeInProgress];
 /// The longest wait of a joining node for an election or another ring change.
 const JOIN_TIMEOUT: Time = Time(120_000_000);
 /// The longest wait for a contact that does not answer.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use ureq::Agent;
 
+use crate::api::Diagnostic;
 use crate::protocol::wire::PeerAddr;
 use crate::remote::{Identity, NodeRequest, agent_config};
 use crate::server::service::AdminChange;
@@ -59,7 +60,7 @@ pub enum RpcError {
     OtherNode,
     /// The node answered with this error.
     #[error("{0}")]
-    Refused(String),
+    Refused(Diagnostic),
 }
 
 impl Rpc {
@@ -72,14 +73,10 @@ impl Rpc {
         let request =
             NodeRequest { method: "POST", path: "/peer/join".into(), body: sorted(json!(self)).to_string().into() };
         let response = request.send(&self.agent(), address, node)?;
-        match (response.code(), response.json()) {
-            _ if !response.is_from(node) => Err(RpcError::OtherNode),
-            (_, json) if response.is_success() => Ok(json),
-            (code, _) if code.is_empty() => {
-                Err(RpcError::Refused(String::from_utf8_lossy(&response.body).trim().into()))
-            }
-            (code, json) => Err(RpcError::Refused(format!("{code} {}", json["message"].as_str().unwrap_or_default()))),
+        if !response.is_from(node) {
+            return Err(RpcError::OtherNode);
         }
+        response.into_json().map_err(|error| RpcError::Refused(error.diagnostic()))
     }
 
     /// Returns an HTTP client that waits as long as the request may queue and run.

@@ -8,7 +8,7 @@ use super::commands::{Handler, OK};
 use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use super::watched_keys::WatchedKeys;
 use super::working_set::{QueuedWrite, WorkingSet};
-use crate::api::Error;
+use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::server::redis::resp::Resp;
 use crate::types::{Key, Time};
 
@@ -85,7 +85,7 @@ impl JobBatch {
     /// Takes the results of the writes, in their order, and passes the reply of each job to `reply`.
     pub fn finish<T>(&mut self, results: Vec<Result<T, Error>>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         let failed = results.iter().enumerate().filter_map(|(nth, result)| Some((nth, result.as_ref().err()?)));
-        let failed: BTreeMap<_, _> = failed.map(|(nth, error)| (nth, error.to_string())).collect();
+        let failed: BTreeMap<_, _> = failed.map(|(nth, error)| (nth, error.diagnostic())).collect();
         if !failed.is_empty() {
             self.report_failures(&failed);
         }
@@ -105,12 +105,11 @@ impl JobBatch {
 
     /// Replaces the replies of the commands that depend on a failed write. The store's error is about one write, so it is
     /// reworded if other writes of the command succeeded, or may have.
-    fn report_failures(&mut self, failed: &BTreeMap<usize, String>) {
+    fn report_failures(&mut self, failed: &BTreeMap<usize, Diagnostic>) {
         let mut first = 0;
         for writes in self.keys.writes.chunk_by(|one, next| one.command == next.command) {
             let errors = failed.range(first..first + writes.len());
-            let unchanged =
-                errors.clone().filter(|(_, text)| text.contains(UNCHANGED) || text.starts_with(BUSY)).count();
+            let unchanged = errors.clone().filter(|(_, error)| !error.is_indeterminate).count();
             for (nth, error) in errors {
                 let QueuedWrite { command, key, .. } = &self.keys.writes[*nth];
                 let readers = self.later_readers(*command, key);
@@ -119,7 +118,7 @@ impl JobBatch {
                 } else if unchanged < writes.len() {
                     partial(error, &format!("{unchanged} of {} keys did not change", writes.len()))
                 } else {
-                    error.clone()
+                    error.to_string()
                 };
                 for index in readers.into_iter().map(|(index, _)| index).chain([*command]) {
                     self.replies[index] = Resp::Error(error.clone());
@@ -139,22 +138,17 @@ impl JobBatch {
     }
 }
 
-/// Rewords an error that claims no effect into one with an unknown outcome (E202), which gives `detail` instead.
-fn partial(error: &str, detail: &str) -> String {
-    match error.split_once(' ') {
-        Some((_, text)) if text.contains(UNCHANGED) => format!("KV-E202 {}", text.replace(UNCHANGED, detail)),
-        Some((BUSY, text)) => format!("KV-E202 {}", text.replacen("; ", &format!(": {detail}; "), 1)),
-        _ => error.to_owned(),
+/// Rewords an error that rules out an effect into one with an unknown outcome (E202), which gives `detail` instead.
+fn partial(error: &Diagnostic, detail: &str) -> String {
+    if error.is_indeterminate {
+        return error.to_string();
     }
+    let message = format!("{}: {detail}", error.message);
+    Diagnostic { hint: error.hint.clone(), ..Diagnostic::new(ErrorCode::Timeout, message) }.to_string()
 }
 
 /// The most keys to fetch at once. Their values are in memory before the [`WorkingSet`] can refuse them.
 pub const KEYS_PER_FETCH: usize = 256;
-/// The words of an error for a write that reached no replica.
-const UNCHANGED: &str = "nothing was changed";
-/// The code of a request that was not started. Reads share its text, so that lacks [`UNCHANGED`].
-const BUSY: &str = "KV-E203";
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
@@ -201,7 +195,7 @@ mod tests {
 
     #[test]
     fn busy_partial_write_is_indeterminate() {
-        let error = super::partial(&Error::Busy { in_flight: 9 }.to_string(), "some were written");
+        let error = super::partial(&Error::Busy { in_flight: 9 }.diagnostic(), "some were written");
         assert!(error.starts_with("KV-E202 busy") && error.contains(": some were written; try again"), "{error}");
     }
 }

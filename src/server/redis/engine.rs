@@ -9,8 +9,8 @@ use tokio::sync::oneshot::Sender;
 
 use super::commands::{DELETE_ALL, Handler, RedisCommand, StoreCall};
 use super::watched_keys::KeyWatch;
-use crate::api::Error;
 use crate::api::recording::RecordedEvent;
+use crate::api::{Diagnostic, Error};
 use crate::command::{CommandError, ParsedCommand, Response};
 use crate::server::redis::resp::Resp;
 use crate::server::service::{KeyListing, ListedKeys, ServiceRead, ServiceWrite};
@@ -176,8 +176,8 @@ pub struct EngineStats {
     pub mode: &'static str,
     pub nodes: usize,
     pub nodes_up: usize,
-    /// The text of the error that has stopped some node. It is unknown for simulated nodes.
-    pub failure: Option<String>,
+    /// The error that has stopped some node. It is unknown for simulated nodes.
+    pub failure: Option<Diagnostic>,
     pub copies: u8,
     /// The keys of each database: see [`count_keys`].
     pub databases: KeyCounts,

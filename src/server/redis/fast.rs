@@ -213,7 +213,7 @@ impl RedisEngine for FastEngine {
         let (sizes, first) = (self.store.sizes(), self.store.list(None, MAX_COUNTED));
         let (nodes, nodes_up, copies) = (sizes.nodes, sizes.up, sizes.copies);
         let (log_bytes, is_on_disk) = (sizes.log_bytes, sizes.is_on_disk);
-        let failure = sizes.failure.as_ref().map(Error::to_string);
+        let failure = sizes.failure.as_ref().map(Error::diagnostic);
         let databases = engine::count_keys(first, &sizes.served, copies, nodes, nodes_up);
         EngineStats { mode: "fast", nodes, nodes_up, failure, copies, databases, log_bytes, is_on_disk, lag: Time(0) }
     }

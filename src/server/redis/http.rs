@@ -12,8 +12,8 @@ use tokio::sync::oneshot::Sender;
 use super::engine::HttpCall;
 use super::event_loop::{ENDED, LoopHandle, ServerInfo};
 use super::prompt;
-use crate::api::Error;
 use crate::api::recording::Recording;
+use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::server::prometheus::figure;
@@ -102,7 +102,7 @@ impl Service for LoopHandle {
         let engine = self.server_info().await.ok_or(ENDED)?.engine;
         match (engine.nodes, engine.nodes_up) {
             (0, _) => Err(Error::NoNodes),
-            (_, 0) => Err(engine.failure.map_or(Error::AllDown, |text| Error::Relayed { text })),
+            (_, 0) => Err(engine.failure.map_or(Error::AllDown, Error::Relayed)),
             _ => Ok(()),
         }
     }
@@ -125,13 +125,15 @@ impl Service for LoopHandle {
 }
 
 fn relayed(error: CommandError) -> Error {
-    if let CommandError::Cluster(error) = error { error } else { Error::Relayed { text: error.to_string() } }
+    if let CommandError::Cluster(error) = error { error } else { Error::Relayed(error.diagnostic()) }
 }
 
 fn reject_options(options: CallOptions) -> Result<(), Error> {
-    let text =
-        "KV-E401 consistency and timeout cannot be set per request; omit them, or start the server with --consistency";
-    if options == CallOptions::default() { Ok(()) } else { Err(Error::Relayed { text: text.to_owned() }) }
+    if options == CallOptions::default() {
+        return Ok(());
+    }
+    let error = Diagnostic::new(ErrorCode::Usage, "consistency and timeout cannot be set per request");
+    Err(Error::Relayed(error.hint("omit them, or start the server with --consistency")))
 }
 
 /// Returns the error for a change that was running when the loop ended.

@@ -41,7 +41,7 @@ impl LineOutput {
         match result {
             _ if self.text.len() > MAX_REPLY_BYTES => {}
             Ok(response) => self.text.extend(text::render(response, TextStyle::default())),
-            Err(error) => self.text.extend((text::error_line(error, None) + "\n").into_bytes()),
+            Err(error) => self.text.extend(format!("{error}\n").into_bytes()),
         }
     }
 

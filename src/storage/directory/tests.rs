@@ -201,7 +201,7 @@ fn damaged_format_file_is_refused() {
         flipped[bit / 8] ^= 1 << (bit % 8);
         disk.plant(FORMAT, &flipped);
         let error = read_format(&disk, FORMAT).unwrap_err();
-        assert!(matches!(error.code(), "KV-E101" | "KV-E103" | "KV-E104"), "bit {bit}: {error}");
+        assert!(matches!(error.code().name(), "KV-E101" | "KV-E103" | "KV-E104"), "bit {bit}: {error}");
     }
     fs::write(root.path().join("FORMAT"), FRESH.to_text(Some(false)).replace("copies: 3", "copies: 2")).unwrap();
     insta::assert_snapshot!(Directory::open(root.path(), &FRESH).unwrap_err(), @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");

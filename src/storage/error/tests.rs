@@ -41,7 +41,7 @@ fn error_messages_are_pinned() {
 fn io_error_kinds_map_to_codes() {
     let code = |kind: io::ErrorKind| {
         let error = io::Error::from(kind);
-        (StorageError::writing("f", &error).code(), StorageError::reading("f", 0, &error).code())
+        (StorageError::writing("f", &error).code().name(), StorageError::reading("f", 0, &error).code().name())
     };
     assert_eq!(code(io::ErrorKind::StorageFull), ("KV-E120", "KV-E123"));
     assert_eq!(code(io::ErrorKind::QuotaExceeded), ("KV-E120", "KV-E123"));

@@ -104,8 +104,8 @@ fn truncated_closed_segment_is_refused() {
         for cut in 0..bytes.len() {
             let error = error(&with_file(&disk, &name, &bytes[..cut]), one_segment());
             // Cut between two records, the end of the segment is missing as a whole.
-            assert!(matches!(error.code(), "KV-E101" | "KV-E102"), "cut at {cut}: {error}");
-            is_refused(&format!("cut at {cut}"), &with_file(&disk, &name, &bytes[..cut]), error.code());
+            assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "cut at {cut}: {error}");
+            is_refused(&format!("cut at {cut}"), &with_file(&disk, &name, &bytes[..cut]), error.code().name());
         }
     }
 }
@@ -125,8 +125,8 @@ fn bit_flip_is_truncated_unless_synced() {
             let context = format!("bit {bit}, synced at {syncs:?}");
             if bit / 8 < HEADER_BYTES {
                 let error = error(&image, one_segment());
-                assert!(matches!(error.code(), "KV-E101" | "KV-E103" | "KV-E104"), "{context}: {error}");
-                is_refused(&context, &image, error.code());
+                assert!(matches!(error.code().name(), "KV-E101" | "KV-E103" | "KV-E104"), "{context}: {error}");
+                is_refused(&context, &image, error.code().name());
                 continue;
             }
             let good = ends.iter().take_while(|(end, _)| *end as usize <= bit / 8).count() as u64;

@@ -40,7 +40,7 @@ impl PlanClients {
         };
         match started {
             Ok(id) => drop(self.open.insert(id, (request.clone(), cluster.now()))),
-            Err(error) => *self.answers.entry(error.code()).or_default() += 1,
+            Err(error) => *self.answers.entry(error.code().name()).or_default() += 1,
         }
     }
 
@@ -52,7 +52,7 @@ impl PlanClients {
             if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, start)) {
                 return Some(format!("KV-4 {}: a read shows an expired value, or hides one too early", request.key));
             }
-            *self.answers.entry(answer.as_ref().map_or_else(Error::code, |_| "ok")).or_default() += 1;
+            *self.answers.entry(answer.as_ref().map_or_else(|error| error.code().name(), |_| "ok")).or_default() += 1;
             let (action, finish) = match (request.op, answer) {
                 _ if !request.is_in_history() => continue,
                 (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),

@@ -17,7 +17,7 @@ use crate::api::{Error, Fault, TracedMessage};
 use crate::cluster::{AdminJob, Backing, Cluster, Probe, Trap, TrapEffect};
 use crate::storage::disk::{Disk, MemoryDisk};
 use crate::storage::log::SyncPolicy;
-use crate::types::Time;
+use crate::types::{ErrorCode, Time};
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
@@ -199,7 +199,7 @@ impl<'a> SeedRun<'a> {
             self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
         }
         // A command that was only interrupted goes on by itself.
-        let has_begun = self.apply(op).map_or_else(|error| error.code() == "KV-E301", |()| true);
+        let has_begun = self.apply(op).map_or_else(|error| error.code() == ErrorCode::ChangeInProgress, |()| true);
         let mends = matches!(
             op,
             NemesisOp::Restart(_)

@@ -239,3 +239,31 @@ fn e204_only_voter_is_replaced() {
     world.start(nodes[0], &["--join", &nodes[1].address()]);
     assert_eq!(world.until("it has joined", || get(nodes[0], "apple?consistency=all")), "red");
 }
+
+/// It once became E204, "no leader", and a joining node retried that for two minutes.
+#[test]
+fn e199_unknown_code_keeps_its_message_and_hint() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let (status, body) = match head.first() {
+                Some(line) if line.contains("/kv/") => {
+                    (500, r#"{"code":"KV-E777","message":"too warm; wait; retry","hint":"wait; retry"}"#)
+                }
+                _ => (200, "{}"),
+            };
+            let _ = write!(
+                stream,
+                "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+        }
+    });
+    let arguments = ["client", "--static", "--peers", &address, "--timeout", "10s", "-c", "get a"];
+    let errors = text(&kvsim(&std::env::temp_dir()).args(arguments).output().unwrap().stderr);
+    assert_advises(&errors, "KV-E199", "wait; retry");
+    assert!(errors.contains("the node reports KV-E777: too warm\n"), "{errors}");
+}

@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
-use crate::api::recording::{Label, NodeView, RecordedEvent, Sides, figures_event, network_event, view_of};
+use crate::api::recording::{Label, NodeView, RecordedEvent, figures_event, network_event, view_of};
 use crate::cluster::Simulation;
-use crate::node::Node;
-use crate::protocol::membership::MemberState;
 use crate::types::{NodeId, Time};
 
 #[derive(Debug, Default)]

@@ -7,9 +7,3 @@ fn wrapping_keeps_percent_sign_with_number() {
     assert_eq!(fold("39.9 %)", 5, 0), ["39.9 %)"], "too narrow for both");
     assert_eq!(fold("a b", 2, 0), ["a", "b"]);
 }
-
-#[test]
-fn hint_keeps_its_commands_together() {
-    assert_eq!(split_hint("a; b; wait (type: heal; advance 5s)"), ("a; b", Some("wait (type: heal; advance 5s)")));
-    assert_eq!(split_hint("unknown; did you mean put a :)?"), ("unknown", Some("did you mean put a :)?")));
-}

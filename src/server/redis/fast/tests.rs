@@ -19,7 +19,7 @@ fn full_disk_hint_says_restart_server() {
     let refusal = store.batch().write([write].into_iter()).remove(0).unwrap_err();
     let stats = FastEngine::new(store, 1, || {}).stats();
     assert_eq!(stats.nodes_up, 0);
-    for text in [refusal.to_string(), stats.failure.unwrap()] {
+    for text in [refusal.to_string(), stats.failure.unwrap().to_string()] {
         assert!(text.starts_with("KV-E120") && text.contains("start kvsim serve again"), "{text}");
     }
 }

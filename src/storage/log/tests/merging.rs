@@ -316,7 +316,7 @@ fn error_from_rename_onward_fails_log() {
     assert_eq!(attempt(None), (None, None, 9));
     for step in 0..9 {
         let (error, failure, _) = attempt(Some(step));
-        assert_eq!(error.as_ref().map(StorageError::code), Some("KV-E121"));
+        assert_eq!(error.as_ref().map(|error| error.code().name()), Some("KV-E121"));
         assert_eq!(failure, error.filter(|_| step >= 4), "step {step}");
     }
 }

@@ -170,7 +170,7 @@ fn crash_keeps_data_and_loss_marker() {
             }
             match open(&image.after_kill(), one_segment()) {
                 Err(error) => {
-                    assert!(matches!(error.code(), "KV-E101" | "KV-E102"), "{context}: {error}");
+                    assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{context}: {error}");
                     refused += 1;
                 }
                 Ok((_, _, replayed)) => {

@@ -3,7 +3,7 @@
 use super::StoreBackend;
 use crate::api::error::outcome;
 use crate::api::movement::MoveTracker;
-use crate::api::{Error, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::api::{Diagnostic, Error, ErrorCode, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::command::Response;
 use crate::node::admission;
 use crate::protocol::ring_change::{Change, TransferStats};
@@ -65,7 +65,10 @@ impl StoreBackend {
         let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<Vec<_>, _>>()?;
         match nodes[..] {
             [node] => Ok(Change::Remove(node)),
-            _ => Err(Error::Relayed { text: ONE_AT_A_TIME.to_owned() }),
+            _ => {
+                let error = Diagnostic::new(ErrorCode::NodeState, "only nodes that are down can leave together");
+                Err(Error::Relayed(error.hint("remove these one at a time")))
+            }
         }
     }
 
@@ -87,5 +90,3 @@ impl StoreBackend {
         member.map(|member| member.id).ok_or_else(unknown)
     }
 }
-
-const ONE_AT_A_TIME: &str = "KV-E136 only nodes that are down can leave together; remove these one at a time";

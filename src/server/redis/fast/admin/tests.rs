@@ -127,7 +127,7 @@ fn admin_commands_do_not_overlap() {
     let first = StoreBackend::new(store(), WatchedKeys::default());
     let add = || first.clone().run(prompt::statements(b"addnode node6").next().unwrap().unwrap());
     let running = first.admin.lock().unwrap();
-    assert_eq!(add().unwrap_err().code(), Some("KV-E301"));
+    assert_eq!(add().unwrap_err().code(), Some(crate::api::ErrorCode::ChangeInProgress));
     drop(running);
     assert!(add().is_ok());
 }

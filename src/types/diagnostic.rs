@@ -1,0 +1,247 @@
+//! Errors as data. Each layer has an error enum with the facts, and describes it as a [`Diagnostic`].
+//!
+//! Code that acts on an error looks at its variant or its [`ErrorCode`], never at its text.
+
+use std::fmt;
+
+use super::named_enum;
+
+named_enum! {
+    /// The kind of an error. Users search for its name, such as `KV-E201`; `kvsim guide errors` lists them.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    #[non_exhaustive]
+    pub enum ErrorCode {
+        /// E101: a log or the FORMAT file is damaged.
+        Damaged = "KV-E101",
+        /// E102: files of a log are missing.
+        MissingFiles = "KV-E102",
+        /// E103: the data directory holds a file that kvsim did not create.
+        ForeignFile = "KV-E103",
+        /// E104: a newer kvsim wrote the files.
+        NewerFormat = "KV-E104",
+        /// E105: a log belongs to another node or cluster.
+        WrongLog = "KV-E105",
+        /// E106: the directory belongs to another kind of cluster.
+        WrongDirectoryKind = "KV-E106",
+        /// E107: a merged segment is damaged.
+        DamagedMerge = "KV-E107",
+        /// E110: another process has the directory open.
+        InUse = "KV-E110",
+        /// E111: the store was opened before the process forked.
+        Forked = "KV-E111",
+        /// E120: the disk is full.
+        DiskFull = "KV-E120",
+        /// E121: a write or a sync has failed.
+        WriteFailed = "KV-E121",
+        /// E122: a file cannot be accessed or created.
+        AccessDenied = "KV-E122",
+        /// E123: a file cannot be read.
+        ReadFailed = "KV-E123",
+        /// E130: the key is empty or too long.
+        InvalidKey = "KV-E130",
+        /// E131: the value is too large.
+        TooLarge = "KV-E131",
+        /// E132: the name of a node is invalid.
+        InvalidName = "KV-E132",
+        /// E133: no node has this name.
+        UnknownNode = "KV-E133",
+        /// E134: a node has this name already.
+        NodeExists = "KV-E134",
+        /// E135: the cluster has no nodes.
+        NoNodes = "KV-E135",
+        /// E136: a node is in the wrong state for the request.
+        NodeState = "KV-E136",
+        /// E137: the value is not an integer, or would overflow.
+        NotANumber = "KV-E137",
+        /// E140: a setting contradicts the data directory.
+        SettingConflict = "KV-E140",
+        /// E142: the session cannot go back.
+        CannotUndo = "KV-E142",
+        /// E143: the command is not available with `--fast`.
+        NeedsSimulation = "KV-E143",
+        /// E144: the address cannot be bound.
+        CannotListen = "KV-E144",
+        /// E145: no node answers.
+        NoAnswer = "KV-E145",
+        /// E146: the directory belongs to a node that has left.
+        NodeLeft = "KV-E146",
+        /// E147: this kind of cluster does not offer the command.
+        Unsupported = "KV-E147",
+        /// E148: the node runs in another process.
+        AlreadyRunning = "KV-E148",
+        /// E199: a node has reported an error that this version does not know.
+        Unknown = "KV-E199",
+        /// E201: too few replicas are reachable.
+        NoQuorum = "KV-E201",
+        /// E202: too few replicas have answered in time.
+        Timeout = "KV-E202",
+        /// E203: the node accepts no requests at the moment.
+        Unavailable = "KV-E203",
+        /// E204: no leader is elected.
+        NoLeader = "KV-E204",
+        /// E301: a ring change is in progress.
+        ChangeInProgress = "KV-E301",
+        /// E302: the last node holds keys.
+        LastNode = "KV-E302",
+        /// E401: the command or an argument is invalid.
+        Usage = "KV-E401",
+        /// E402: a file of the user cannot be read or written.
+        File = "KV-E402",
+    }
+}
+
+impl ErrorCode {
+    /// Returns the code with this name, such as `KV-E201`.
+    pub fn from_name(name: &str) -> Option<ErrorCode> {
+        ErrorCode::ALL.into_iter().find(|code| code.name() == name)
+    }
+}
+
+impl fmt::Display for ErrorCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Compares with a name: `code == "KV-E201"`.
+impl PartialEq<&str> for ErrorCode {
+    fn eq(&self, name: &&str) -> bool {
+        self.name() == *name
+    }
+}
+
+/// The description of an error, in parts.
+///
+/// It is displayed as one line: `KV-E201 no quorum: nothing was changed; bring nodes back`.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Diagnostic {
+    /// The code. An interruption and a broken pipe have none.
+    pub code: Option<ErrorCode>,
+    /// The event that went wrong.
+    pub message: String,
+    /// The advice on what to do next.
+    pub hint: Option<String>,
+    /// True if the text says that nothing was changed. It does so only where a reader could fear a change.
+    pub says_unchanged: bool,
+    /// True if the request may have had an effect, or may still have one.
+    pub is_indeterminate: bool,
+}
+
+impl Diagnostic {
+    /// Returns a description without a hint.
+    pub fn new(code: impl Into<Option<ErrorCode>>, message: impl Into<String>) -> Diagnostic {
+        Diagnostic { code: code.into(), message: message.into(), ..Diagnostic::default() }
+    }
+
+    /// Sets the hint.
+    pub fn hint(self, hint: impl Into<String>) -> Diagnostic {
+        Diagnostic { hint: Some(hint.into()), ..self }
+    }
+
+    /// Makes the text say that nothing was changed.
+    pub fn unchanged(self) -> Diagnostic {
+        self.unchanged_if(true)
+    }
+
+    /// Sets whether the text says that nothing was changed.
+    pub fn unchanged_if(self, says_unchanged: bool) -> Diagnostic {
+        Diagnostic { says_unchanged, ..self }
+    }
+
+    /// Puts `context` before the message, such as the line of a script.
+    pub fn context(self, context: impl fmt::Display) -> Diagnostic {
+        Diagnostic { message: format!("{context}: {}", self.message), ..self }
+    }
+
+    /// Returns the text without the hint.
+    pub fn summary(&self) -> String {
+        match self.code {
+            Some(code) => format!("{code} {}", self.sentence()),
+            None => self.sentence(),
+        }
+    }
+
+    /// Returns the text without the code. This is the field `message` of an error in JSON.
+    pub fn without_code(&self) -> String {
+        match &self.hint {
+            Some(hint) => format!("{}; {hint}", self.sentence()),
+            None => self.sentence(),
+        }
+    }
+
+    /// Rebuilds the description that a node has sent: the name of its `code`, its [`text`](Self::without_code), and
+    /// the `hint` with which the text ends.
+    ///
+    /// A newer node may send a code that is unknown here. That becomes E199, and the message names the node's code.
+    pub fn received(code: Option<&str>, text: &str, hint: Option<&str>, is_indeterminate: bool) -> Diagnostic {
+        let before_hint = hint.and_then(|hint| text.strip_suffix(hint)?.strip_suffix("; "));
+        let hint = before_hint.and(hint).map(str::to_owned);
+        let sentence = before_hint.unwrap_or(text);
+        let says_unchanged = sentence.ends_with(UNCHANGED);
+        let message = sentence.strip_suffix(UNCHANGED).unwrap_or(sentence);
+        let known = code.and_then(ErrorCode::from_name);
+        let message = match code {
+            Some(unknown) if known.is_none() => format!("the node reports {unknown}: {message}"),
+            _ => message.to_owned(),
+        };
+        Diagnostic { code: known.or(Some(ErrorCode::Unknown)), message, hint, says_unchanged, is_indeterminate }
+    }
+
+    /// Returns the text without the code and the hint.
+    pub fn sentence(&self) -> String {
+        format!("{}{}", self.message, if self.says_unchanged { UNCHANGED } else { "" })
+    }
+}
+
+impl fmt::Display for Diagnostic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.summary())?;
+        match &self.hint {
+            Some(hint) => write!(f, "; {hint}"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl std::error::Error for Diagnostic {}
+
+/// Implements `Display` and `Error` for a type with a method `diagnostic`, and `From` for the errors that it wraps.
+macro_rules! error_with_diagnostic {
+    ($type:ident $(, $variant:ident($source:ty))*) => {
+        impl std::fmt::Display for $type {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                std::fmt::Display::fmt(&self.diagnostic(), f)
+            }
+        }
+
+        impl std::error::Error for $type {}
+
+        $(impl From<$source> for $type {
+            fn from(error: $source) -> $type {
+                $type::$variant(error)
+            }
+        })*
+    };
+}
+
+pub(crate) use error_with_diagnostic;
+
+const UNCHANGED: &str = ": nothing was changed";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_survive_the_network() {
+        let error = Diagnostic::new(ErrorCode::NoLeader, "a is down; b is down");
+        let with_semicolon = error.clone().unchanged().hint("heal; restart a");
+        let indeterminate = Diagnostic { is_indeterminate: true, ..error.clone() };
+        for sent in [error, with_semicolon, indeterminate] {
+            let code = sent.code.map(ErrorCode::name);
+            let received =
+                Diagnostic::received(code, &sent.without_code(), sent.hint.as_deref(), sent.is_indeterminate);
+            assert_eq!(received, sent);
+        }
+    }
+}
