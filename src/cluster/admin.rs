@@ -359,6 +359,8 @@ impl Cluster {
     fn add_first_node(&mut self, member: Member) -> Result<RingChangeReport, Error> {
         let tracker = self.track(&Change::Add(member.clone()));
         self.create_founders(std::slice::from_ref(&member))?;
+        // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
+        self.changes.term = 0;
         self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
         self.hurry_election();
         self.remove_former_members();

@@ -420,3 +420,23 @@ fn kill_at_fires_once_unless_healed() {
     assert!(cluster.nodes().iter().all(|node| node.state == "up"), "once");
     assert_sound(&mut cluster);
 }
+
+/// Seed 9033917: the terms of the earlier cluster hid the leaders of the new one, so a lost repair ran for ever.
+#[test]
+fn refounded_cluster_resumes_changes() {
+    let mut cluster = cluster_of(1, small(1));
+    for _ in 0..4 {
+        cluster.kill("node1").unwrap();
+        cluster.restart("node1").unwrap();
+        cluster.advance(Time(2_000_000));
+    }
+    cluster.remove_node("node1", false).unwrap();
+    cluster.advance(Time(2_000_000));
+    cluster.add_node("node2", 1.0).unwrap();
+    cluster.add_node("node3", 1.0).unwrap();
+    cluster.start_add_node("node4", 1.0).unwrap();
+    cluster.kill("node2").unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.advance(Time(30_000_000));
+    assert!(cluster.ring_change().is_none(), "{:?}", cluster.ring_change());
+}
