@@ -13,6 +13,10 @@ impl Cluster {
         let members = self.topology.record().members.iter();
         let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
         let present: Vec<NodeId> = present.map(|member| member.id).collect();
+        if self.ring_members().is_empty() {
+            // The last node has left, so there is nobody to elect.
+            return None;
+        }
         if !self.ready_leader().is_some_and(|leader| present.contains(&leader)) {
             return Some("there is no leader".to_owned());
         }

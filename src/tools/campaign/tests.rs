@@ -120,6 +120,14 @@ fn healing_waits_for_purged_values() {
     assert_seed_is_clean(7_010_905, Profile::Default);
 }
 
+/// Otherwise this run fails AV-2, and the shrinker takes it for the cause of any other violation of AV-2.
+#[test]
+fn empty_cluster_needs_no_leader() {
+    let mut plan = SeedPlan::draw(9_033_917, Profile::Default, None, 1_000);
+    plan.steps = vec![PlanStep::Nemesis(NemesisOp::Leave { node: "node1".to_owned(), force: false })];
+    assert_eq!(seed_run::play(&plan).violation.map(|violation| violation.what), None);
+}
+
 /// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
 #[test]
 fn cleared_copy_may_be_dropped() {

@@ -49,6 +49,10 @@ impl SeedRun<'_> {
         }
         self.await_background_work(&[])?;
         self.check_history()?;
+        if self.cluster.ring_members().is_empty() {
+            // The removal of the last node was still running when the faults ended.
+            return self.check();
+        }
         self.check_repair_is_idle()?;
         self.say("addnode last".to_owned());
         let joined = self.cluster.add_node("last", 1.0);
