@@ -108,8 +108,12 @@ pub struct AgentOptions {
 
 impl Default for AgentOptions {
     fn default() -> AgentOptions {
-        let (membership, election) = Default::default();
-        AgentOptions { membership, election, repair_every: Time(60 * Time::SECOND.0), change_timeout: SILENCE_TIMEOUT }
+        AgentOptions {
+            membership: MembershipOptions::default(),
+            election: ElectionOptions::default(),
+            repair_every: Time(60 * Time::SECOND.0),
+            change_timeout: SILENCE_TIMEOUT,
+        }
     }
 }
 
@@ -210,8 +214,10 @@ impl Agent {
                 let dropped = self.membership.dropped();
                 self.gossip(out, |membership, gossip| membership.on_gossip(now, from, &bytes, gossip));
                 self.reject_removed_nodes(now, out);
+
                 // A leader that came with damaged gossip is not believed either (MEM-5).
-                if let Some((term, leader)) = leader.filter(|_| self.membership.dropped() == dropped) {
+                let is_intact = self.membership.dropped() == dropped;
+                if is_intact && let Some((term, leader)) = leader {
                     self.elect(now, out, |election, votes| election.learn_leader(term, leader, votes));
                     if leader == from {
                         self.elect(now, out, |election, votes| election.correct_leader(term, leader, votes));
@@ -255,6 +261,7 @@ impl Agent {
         if topology.epoch() <= self.adopted.epoch() {
             return;
         }
+
         self.adopted = Arc::clone(topology);
         self.membership.set_epoch(topology.epoch());
         for member in topology.nodes() {
@@ -263,6 +270,7 @@ impl Agent {
         for member in self.view(now).into_iter().filter(|member| is_removed(topology, member.node)) {
             self.gossip(out, |membership, gossip| membership.remove(member.node, now, gossip));
         }
+
         self.elect(now, out, |election, votes| election.learn(now, Arc::clone(topology), rng, votes));
     }
 
@@ -315,7 +323,8 @@ impl Agent {
     /// know it only from the gossip, which outlives it.
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.election.leader()?;
-        (if leader == self.me { self.election.is_leader() } else { self.membership.is_up(leader) }).then_some(leader)
+        let is_alive = if leader == self.me { self.election.is_leader() } else { self.membership.is_up(leader) };
+        is_alive.then_some(leader)
     }
 
     /// Keeps removed nodes from returning through the gossip (MEM-4). Nodes that have not heard of a removal still gossip
@@ -332,6 +341,7 @@ impl Agent {
             }
             _ => true,
         });
+
         for node in removed {
             self.gossip(out, |membership, gossip| membership.remove(node, now, gossip));
         }
@@ -340,7 +350,8 @@ impl Agent {
     /// Asks a live member that has a newer topology for it, at most once per round of gossip.
     fn fetch_newer_topology(&mut self, now: Time, out: &mut AgentOutbox) {
         if now >= self.fetch_at
-            && let Some((_, node)) = self.membership.newest_epoch().filter(|(epoch, _)| *epoch > self.adopted.epoch())
+            && let Some((epoch, node)) = self.membership.newest_epoch()
+            && epoch > self.adopted.epoch()
         {
             self.fetch_at = now.plus(FETCH_EVERY);
             out.messages.push((node, AgentMessage::Fetch));
@@ -352,16 +363,22 @@ impl Agent {
         let mut gossip = MembershipOutbox::default();
         let reborn = self.membership.reborn();
         call(&mut self.membership, &mut gossip);
+
         let leader = self.leader().map(|leader| (self.election.term(), leader));
-        let messages = gossip.messages.into_iter();
-        out.messages.extend(messages.map(|(to, bytes)| (to, AgentMessage::Gossip { bytes: bytes.into(), leader })));
+        for (to, bytes) in gossip.messages {
+            out.messages.push((to, AgentMessage::Gossip { bytes: bytes.into(), leader }));
+        }
+
         // A node that is back may be the one that a task lacked.
         let is_back = |event: &MembershipEvent| matches!(event, MembershipEvent::Returned { .. });
         if self.membership.reborn() != reborn || gossip.events.iter().any(is_back) {
             self.backoffs.clear();
         }
+
         out.events.extend(gossip.events.into_iter().map(AgentEvent::Membership));
-        out.writes.extend(gossip.persist_incarnation.map(DurableWrite::Incarnation));
+        if let Some(incarnation) = gossip.persist_incarnation {
+            out.writes.push(DurableWrite::Incarnation(incarnation));
+        }
     }
 
     /// Calls the election, moves its effects to `out`, and lets the leader's work follow them.
@@ -377,7 +394,9 @@ impl Agent {
 impl AgentOutbox {
     fn append(&mut self, votes: ElectionOutbox) {
         self.messages.extend(votes.messages.into_iter().map(|(to, message)| (to, AgentMessage::Election(message))));
-        self.writes.extend(votes.persist.map(|(serial, ballot)| DurableWrite::Ballot { serial, ballot }));
+        if let Some((serial, ballot)) = votes.persist {
+            self.writes.push(DurableWrite::Ballot { serial, ballot });
+        }
         self.events.extend(votes.events.into_iter().map(|event| match event {
             ElectionEvent::Elected { term } => AgentEvent::Elected { term },
             ElectionEvent::Deposed { term } => AgentEvent::Deposed { term },

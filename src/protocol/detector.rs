@@ -67,6 +67,7 @@ impl ArrivalWindow {
     pub fn record(&mut self, now: Time, options: &DetectorOptions) {
         let interval = now.since(self.last).min(options.longest_interval);
         self.last = self.last.max(now);
+
         let Ok(interval) = u32::try_from(interval.0) else { return };
         let oldest = std::mem::replace(&mut self.intervals[self.count % WINDOW], interval);
         self.sum = self.sum - u64::from(oldest) + u64::from(interval);

@@ -155,7 +155,8 @@ impl Election {
         now: Time,
         rng: &mut dyn FnMut() -> u64,
     ) -> Election {
-        let (has_lost_vote, state) = (state.is_none(), state.unwrap_or_default());
+        let has_lost_vote = state.is_none();
+        let state = state.unwrap_or_default();
         let sync = PendingSync::new(state.newest(&committed));
         let mut election = Election {
             me,
@@ -185,16 +186,21 @@ impl Election {
         if self.has_lost_vote {
             return;
         }
+
         if message.term() > self.state.term {
+            // A leader's election timer does not run, so its old deadline would start a campaign at once.
             if self.is_leader() {
                 self.reset_timer(now, rng);
             }
             self.step_down(out);
             self.enter_term(message.term(), None, out);
         }
-        let (term, is_current) = (self.state.term, message.term() == self.state.term);
+
+        let term = self.state.term;
+        let is_current = message.term() == term;
         match message {
             PreVoteRequest { prospective, newest, .. } => {
+                // A pre-vote binds nobody, so nothing is persisted before the answer.
                 let granted = prospective > term && newest >= self.newest() && !self.hears_leader(now);
                 out.messages.push((from, PreVoteAnswer { term, prospective, granted }));
             }
@@ -221,12 +227,17 @@ impl Election {
 
     /// Sends heartbeats or starts a campaign, if one is due.
     pub fn on_time(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        match self.role {
-            _ if now < self.wake_at() => {}
-            Role::Leader(_) => self.heartbeat(now, rng, out),
-            _ if self.sync.is_idle() => self.pre_campaign(now, rng, out),
+        if now < self.wake_at() {
+            return;
+        }
+
+        if self.is_leader() {
+            self.heartbeat(now, rng, out);
+        } else if self.sync.is_idle() {
+            self.pre_campaign(now, rng, out);
+        } else {
             // A new term on top of one that is not synced yet would only slow the disk down further.
-            _ => self.reset_timer(now, rng),
+            self.reset_timer(now, rng);
         }
     }
 
@@ -256,7 +267,8 @@ impl Election {
     /// # Errors
     /// See [`NotReady`].
     pub fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut ElectionOutbox) -> Result<(), NotReady> {
-        let (old, new) = (&self.committed.record().voters, &topology.record().voters);
+        let old = &self.committed.record().voters;
+        let new = &topology.record().voters;
         if !self.is_leader() {
             return Err(NotReady::NotLeader);
         } else if !self.is_ready_to_propose() {
@@ -266,6 +278,8 @@ impl Election {
         } else if new.is_empty() {
             return Err(NotReady::Voters);
         }
+
+        // If the voters change, the old ones must agree too. Otherwise each set could commit a topology of its own.
         let former = if old == new { Vec::new() } else { old.clone() };
         self.replicate(now, topology, former, out);
         Ok(())
@@ -306,7 +320,8 @@ impl Election {
     /// Stops voting, because the node has found that it [lost its vote](self#a-lost-vote).
     pub fn lose_vote(&mut self, out: &mut ElectionOutbox) {
         self.step_down(out);
-        (self.has_lost_vote, self.leader) = (true, None);
+        self.has_lost_vote = true;
+        self.leader = None;
         self.sync.deferred.clear();
         // Its disk no longer says what it has accepted, so it may not tell a leader when it votes again.
         self.sync.newest = TopologyOrder { term: 0, epoch: self.committed.epoch() };
@@ -318,9 +333,11 @@ impl Election {
         if !self.has_lost_vote {
             return;
         }
+
         let accepted = AcceptedTopology { term, topology: Arc::clone(&self.committed), former: Vec::new() };
         // It may have voted in this term. A vote for itself keeps it from voting again.
-        (self.has_lost_vote, self.state) = (false, HardState { term, vote: Some(self.me), accepted: Some(accepted) });
+        self.state = HardState { term, vote: Some(self.me), accepted: Some(accepted) };
+        self.has_lost_vote = false;
         self.sync.persist(&self.state, out);
         self.reset_timer(now, rng);
     }
@@ -371,7 +388,9 @@ impl Election {
 
     fn enter_term(&mut self, term: u64, vote: Option<NodeId>, out: &mut ElectionOutbox) {
         debug_assert!(term > self.state.term, "terms only rise");
-        (self.state.term, self.state.vote, self.leader) = (term, vote, None);
+        self.state.term = term;
+        self.state.vote = vote;
+        self.leader = None;
         // Their receivers would ignore messages of the old term.
         self.sync.deferred.clear();
         self.sync.persist(&self.state, out);
@@ -388,7 +407,8 @@ impl Election {
 
     /// Handles any message of this term's leader. That is another node, because a term has only one.
     fn follow(&mut self, now: Time, leader: NodeId, rng: &mut dyn FnMut() -> u64) {
-        (self.role, self.leader) = (Role::Follower, Some((leader, now)));
+        self.role = Role::Follower;
+        self.leader = Some((leader, now));
         self.reset_timer(now, rng);
     }
 

@@ -82,7 +82,9 @@ impl HintCounts {
     pub fn add(&mut self, other: &HintCounts) {
         self.created += other.created;
         self.pending += other.pending;
-        other.ended.iter().for_each(|(outcome, count)| *self.ended.entry(*outcome).or_default() += count);
+        for (outcome, count) in &other.ended {
+            *self.ended.entry(*outcome).or_default() += count;
+        }
     }
 }
 
@@ -129,8 +131,14 @@ impl Hints {
     pub const CHECK_EVERY: Time = Time::SECOND;
 
     pub fn new(options: HintOptions) -> Hints {
-        let (by_id, by_key, queues) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Hints { window: Limits::DEFAULT.hint_window, options, by_id, by_key, queues, counts: HintCounts::default() }
+        Hints {
+            window: Limits::DEFAULT.hint_window,
+            options,
+            by_id: BTreeMap::new(),
+            by_key: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            counts: HintCounts::default(),
+        }
     }
 
     /// Keeps `entry` for `target`. Returns the hint's outcome if it ends at once. O(log hints + replicas).
@@ -139,8 +147,11 @@ impl Hints {
     }
 
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
+        // A hint that ends at once counts as created too, so that the counts add up (HINT-1).
         self.counts.created += 1;
-        let (id, place) = (self.counts.created, (hint.target, hint.key.clone()));
+        let id = self.counts.created;
+        let place = (hint.target, hint.key.clone());
+
         let old = self.by_key.get(&place).and_then(|old| self.by_id.get_key_value(old));
         if old.is_some_and(|(_, old)| !hint.entry.supersedes(&old.entry)) {
             return Some(self.count(HintOutcome::Superseded));
@@ -148,9 +159,11 @@ impl Hints {
         if !self.has_room(&hint, old.map(|(_, old)| old)) {
             return Some(self.count(HintOutcome::NoRoom));
         }
+        // The old hint ends only after the check for room. Otherwise the replica could be left with neither.
         if let Some((&old_id, _)) = old {
             self.end(old_id, HintOutcome::Superseded);
         }
+
         self.by_key.insert(place, id);
         let queue = self.queues.entry(hint.target).or_default();
         queue.waiting.insert(id);
@@ -181,12 +194,16 @@ impl Hints {
         for (_, queue) in self.queues.iter_mut().filter(|(target, _)| is_up(**target)) {
             let lost = queue.in_flight.extract_if(.., |_, sent| now.since(*sent) >= Hints::CHECK_EVERY);
             queue.waiting.extend(lost.map(|(id, _)| id));
+
             while queue.in_flight.len() < self.window
                 && let Some(id) = queue.waiting.pop_first()
             {
                 queue.in_flight.insert(id, now);
+                // The hint stays here until it is answered, because the message may be lost.
                 let hint = self.by_id.get(&id).cloned();
-                due.extend(hint.map(|hint| (id, hint)));
+                if let Some(hint) = hint {
+                    due.push((id, hint));
+                }
             }
         }
         due
@@ -195,7 +212,9 @@ impl Hints {
     /// Makes a hint that is in flight due again at once.
     pub fn retry(&mut self, id: u64) {
         let Some(queue) = self.by_id.get(&id).and_then(|hint| self.queues.get_mut(&hint.target)) else { return };
-        queue.waiting.extend(queue.in_flight.remove(&id).map(|_| id));
+        if queue.in_flight.remove(&id).is_some() {
+            queue.waiting.insert(id);
+        }
     }
 
     /// Removes a hint and counts its outcome. Returns `None` if it has already ended.
@@ -203,6 +222,7 @@ impl Hints {
         let hint = self.by_id.remove(&id)?;
         self.count(outcome);
         self.by_key.remove(&(hint.target, hint.key.clone()));
+
         let queue = self.queues.entry(hint.target).or_default();
         queue.waiting.remove(&id);
         queue.in_flight.remove(&id);
@@ -215,10 +235,13 @@ impl Hints {
 
     /// Replaces each hint whose target is no longer a replica of its key by hints for the current replicas. O(hints).
     pub fn redirect(&mut self, topology: &Topology) {
+        // If a key has no replicas at all, its hint stays: there is nobody to redirect it to.
         let is_misdirected = |(_, hint): &(&u64, &Hint)| {
             !topology.replicas(hint.key.token()).is_empty() && !topology.is_replica(hint.target, hint.key.token())
         };
-        for id in self.by_id.iter().filter(is_misdirected).map(|(id, _)| *id).collect::<Vec<_>>() {
+        let misdirected: Vec<u64> = self.by_id.iter().filter(is_misdirected).map(|(id, _)| *id).collect();
+
+        for id in misdirected {
             let Some(hint) = self.end(id, HintOutcome::Redirected) else { continue };
             for &target in topology.replicas(hint.key.token()).as_slice() {
                 self.insert(Hint { target, ..hint.clone() });

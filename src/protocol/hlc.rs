@@ -53,20 +53,26 @@ impl HybridClock {
         self.first_counter = u32::from(salt);
         self.above_future = u32::from(salt) << 15;
         if self.last.coordinator == self.coordinator {
-            self.last = self.count_on((self.last.counter | u32::from(u16::MAX)).checked_add(1 + self.first_counter));
+            let end_of_block = self.last.counter | u32::from(u16::MAX);
+            self.last = self.count_on(end_of_block.checked_add(1 + self.first_counter));
         }
     }
 
     /// Issues a version above every version issued or seen, except those from the future.
     pub fn next(&mut self, now: Time) -> Version {
         self.fall_back(now);
+
+        // Versions are ordered by time, then by coordinator, then by counter.
         let last = self.last;
         self.last = if now > last.time {
             self.first_at(now)
         } else if last.coordinator < self.coordinator {
             self.first_at(last.time)
+        } else if last.coordinator == self.coordinator {
+            self.count_on(last.counter.checked_add(1))
         } else {
-            self.count_on(last.counter.checked_add(1).filter(|_| last.coordinator == self.coordinator))
+            // In that microsecond, every version of this coordinator is below `last`.
+            self.count_on(None)
         };
         self.last
     }
@@ -77,6 +83,8 @@ impl HybridClock {
         if !is_from_future(version, now) {
             return self.next(now);
         }
+
+        // `last` stays where it is, or the writes of all other keys would move into the future too.
         self.above_future = self.above_future.wrapping_add(1);
         let time = version.time.plus(Time(1));
         self.observe_time(now, time);
@@ -95,7 +103,9 @@ impl HybridClock {
     /// Records that there may be versions of this `time`, if it is in the future.
     pub fn observe_time(&mut self, now: Time, time: Time) {
         self.future.take_if(|future| *future <= now);
-        self.future = self.future.max(Some(time).filter(|time| time.since(now) > MAX_AHEAD));
+        if time.since(now) > MAX_AHEAD {
+            self.future = self.future.max(Some(time));
+        }
     }
 
     /// Returns the latest time that was met in the future, until physical time has reached it.
@@ -123,8 +133,10 @@ impl HybridClock {
 
     /// Returns the last version with `counter`, or without a counter the first version of the next microsecond.
     fn count_on(&self, counter: Option<u32>) -> Version {
-        let counter = counter.filter(|counter| *counter < ABOVE_FUTURE);
-        counter.map_or(self.first_at(self.last.time.plus(Time(1))), |counter| Version { counter, ..self.last })
+        match counter {
+            Some(counter) if counter < ABOVE_FUTURE => Version { counter, ..self.last },
+            _ => self.first_at(self.last.time.plus(Time(1))),
+        }
     }
 
     fn first_at(&self, time: Time) -> Version {

@@ -171,7 +171,9 @@ impl Membership {
             incoming: Vec::new(),
             outgoing: Vec::new(),
         };
-        known.into_iter().for_each(|(node, label)| membership.meet(node, label, now));
+        for (node, label) in known {
+            membership.meet(node, label, now);
+        }
         membership
     }
 
@@ -194,8 +196,12 @@ impl Membership {
         }
         self.request_incarnation(out);
         self.notice_pause(now);
+
+        // The jitter keeps nodes that started together from gossiping in step.
         let jitter = self.options.interval.0 / 4;
         self.wake_at = now.plus(Time(self.options.interval.0 - jitter / 2 + rng() % jitter.max(1)));
+
+        // The node is silent until its incarnation is durable. Otherwise a restart could use the same one again.
         if self.own.incarnation > 0 {
             self.own.heartbeat += 1;
             self.judge(now, out);
@@ -206,14 +212,16 @@ impl Membership {
     /// Reports that the node's `incarnation` is synced. From now on it is gossiped.
     pub fn on_incarnation_durable(&mut self, incarnation: u64) {
         if incarnation > self.own.incarnation {
-            (self.own.incarnation, self.urgent_rounds) = (incarnation, URGENT_ROUNDS);
+            self.own.incarnation = incarnation;
+            self.urgent_rounds = URGENT_ROUNDS;
         }
     }
 
     /// Announces that the node leaves: to some members at once, and in every round until it is stopped. All know it
     /// after [`MembershipOptions::dissemination`].
     pub fn leave(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
-        (self.own.state, self.urgent_rounds) = (MemberState::Left, URGENT_ROUNDS);
+        self.own.state = MemberState::Left;
+        self.urgent_rounds = URGENT_ROUNDS;
         self.own.heartbeat += 1;
         if self.own.incarnation > 0 {
             self.send_digest(now, rng, out);
@@ -229,34 +237,43 @@ impl Membership {
             self.own.removed = true;
         } else {
             let Some(member) = self.member_or_insert(node, now) else { return };
-            (member.record.removed, member.ended_at) = (true, now);
+            member.record.removed = true;
+            member.ended_at = now;
         }
         out.events.push(MembershipEvent::Removed { node });
     }
 
     /// Gossips the epoch of the node's topology, so that members that lag can fetch it.
     pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.own.heartbeat += u64::from(epoch != self.own.epoch);
-        self.own.epoch = epoch;
+        if epoch != self.own.epoch {
+            self.own.epoch = epoch;
+            // Other nodes take the epoch only from a record with a later heartbeat.
+            self.own.heartbeat += 1;
+        }
     }
 
     /// Gossips the health of the node's data, so that the leader can act on it.
     pub fn set_condition(&mut self, condition: DataHealth) {
-        self.own.heartbeat += u64::from(condition != self.own.condition);
-        self.own.condition = condition;
+        if condition != self.own.condition {
+            self.own.condition = condition;
+            // Other nodes take the condition only from a record with a later heartbeat.
+            self.own.heartbeat += 1;
+        }
     }
 
     /// Returns the id, the incarnation and the state of each member in the [view](Membership::view). O(members).
     pub fn states(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, MemberState)> {
         let others = self.shown(now).map(|member| (member.node, member.record.incarnation, member.state()));
-        others.chain((!self.own.removed).then_some((self.me, self.own.incarnation, self.own.state)))
+        let own = (!self.own.removed).then_some((self.me, self.own.incarnation, self.own.state));
+        others.chain(own)
     }
 
     /// Returns all members that are not removed or forgotten, ascending by id, this node included. O(members).
     pub fn view(&self, now: Time) -> Vec<MemberView> {
         let mut view: Vec<MemberView> = self.shown(now).map(|member| member.view(now, &self.options)).collect();
         if let MemberRecord { state, incarnation, epoch, removed: false, .. } = self.own {
-            let (label, at) = (Some(Arc::clone(&self.label)), view.partition_point(|member| member.node < self.me));
+            let label = Some(Arc::clone(&self.label));
+            let at = view.partition_point(|member| member.node < self.me);
             view.insert(at, MemberView { node: self.me, label, state, phi: 0.0, incarnation, epoch });
         }
         view
@@ -350,7 +367,9 @@ impl Membership {
 
     fn forgive(&mut self, pause: Time, now: Time) {
         self.last_contact = self.last_contact.plus(pause).min(now);
-        self.members.iter_mut().for_each(|member| member.forgive(pause, now));
+        for member in &mut self.members {
+            member.forgive(pause, now);
+        }
     }
 
     /// Runs the failure detector on all members, and sorts them into this round's gossip targets.
@@ -364,6 +383,8 @@ impl Membership {
                 self.accused.push(node);
             }
             out.events.extend(event);
+
+            // A dead member stays a target for probes, so that the sides of a healed partition meet again.
             if !member.record.has_ended() {
                 let is_doubtful = member.is_silent(now, &self.options) || member.state() != MemberState::Up;
                 if is_doubtful { self.doubtful.push(member.node) } else { self.responsive.push(member.node) }

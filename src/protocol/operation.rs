@@ -205,7 +205,9 @@ pub fn believed_dead(
     for set in std::iter::once(current).chain(next) {
         let replicas = set.replicas.as_slice();
         dead.extend(replicas.iter().copied().filter(|node| !is_alive(*node)));
-        if replicas.iter().filter(|node| !dead.contains(**node)).count() < usize::from(set.need) {
+
+        let alive = replicas.iter().filter(|node| !dead.contains(**node)).count();
+        if alive < usize::from(set.need) {
             return Err(Unavailable::TooFewAlive(*set));
         }
     }

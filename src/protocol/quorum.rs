@@ -59,6 +59,7 @@ impl Tally {
     /// Returns the result so far. If one set is lost, the whole is lost.
     #[inline]
     pub fn verdict(&self) -> Verdict {
+        // Without a second set, the first one decides alone.
         let next = self.next.as_ref().map_or(Verdict::Won, Votes::verdict);
         match (self.current.verdict(), next) {
             (Verdict::Lost, _) | (_, Verdict::Lost) => Verdict::Lost,
@@ -99,7 +100,8 @@ impl Votes {
     /// Returns the bit of `node`, or 0 if it is not in the set.
     #[inline]
     fn bit(&self, node: NodeId) -> u8 {
-        self.set.replicas.as_slice().iter().position(|replica| *replica == node).map_or(0, |index| 1 << index)
+        let position = self.set.replicas.as_slice().iter().position(|replica| *replica == node);
+        position.map_or(0, |index| 1 << index)
     }
 
     #[inline]
@@ -108,6 +110,7 @@ impl Votes {
         if self.acked.count_ones() >= need {
             Verdict::Won
         } else if (self.set.replicas.len() as u32) < need + self.failed.count_ones() {
+            // Too few would be left, even if every replica that has not failed acknowledged.
             Verdict::Lost
         } else {
             Verdict::Pending

@@ -210,7 +210,8 @@ impl RingChange {
 
     /// Sets the time after which a node counts as silent, and how much is compared and streamed at once.
     pub fn configure(&mut self, timeout: Time, limits: Limits) {
-        (self.run.timeout, self.run.limits) = (timeout, limits);
+        self.run.timeout = timeout;
+        self.run.limits = limits;
     }
 
     /// Returns the driver's next action.
@@ -220,12 +221,15 @@ impl RingChange {
             if let Some(step) = run.poll() {
                 return step;
             }
-            let has_advanced = run.is_phase_complete()
-                && match &mut self.machine {
-                    ChangeMachine::Rebalance(rebalance) => rebalance.advance(run),
-                    ChangeMachine::Rejoin(rejoin) => rejoin.advance(run),
-                    ChangeMachine::Repair(repair) => repair.advance(run),
-                };
+            if !run.is_phase_complete() {
+                return ChangeStep::Wait;
+            }
+
+            let has_advanced = match &mut self.machine {
+                ChangeMachine::Rebalance(rebalance) => rebalance.advance(run),
+                ChangeMachine::Rejoin(rejoin) => rejoin.advance(run),
+                ChangeMachine::Repair(repair) => repair.advance(run),
+            };
             if !has_advanced {
                 return ChangeStep::Wait;
             }
@@ -234,8 +238,10 @@ impl RingChange {
 
     /// Reports that the topology of the last [`ChangeStep::Publish`] is now the leader's.
     pub fn on_published(&mut self) {
+        if self.run.phase != ChangePhase::Publishing {
+            return;
+        }
         match self.machine {
-            _ if self.run.phase != ChangePhase::Publishing => {}
             // The other nodes learn this topology from the gossip. A restore need not wait for those that are down.
             ChangeMachine::Rejoin(_) => self.run.fence_again(),
             _ => self.run.fence_all(),
@@ -265,15 +271,23 @@ impl RingChange {
         if !self.awaits(from, id) {
             return;
         }
+
         let run = &mut self.run;
         if answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. })) {
             // The node may accept the request once it has been restarted, so the request stays in flight.
-            return self.on_silence(from);
+            self.on_silence(from);
+            return;
         }
         let Some(sent) = run.inflight.remove(&id) else { return };
-        let Ok(reply) = answer else { return run.send_again(sent, true) };
+        let Ok(reply) = answer else {
+            // The node is behind, and needs the topology first.
+            run.send_again(sent, true);
+            return;
+        };
         run.silent.remove(&from);
+
         match (reply, sent.stream, &mut self.machine) {
+            // This answers the fence that was sent in place of the request. The request itself is still to be served.
             (reply, ..) if sent.is_behind => {
                 run.on_fenced(from, reply);
                 run.send_again(sent, false);
@@ -308,9 +322,11 @@ impl RingChange {
     fn on_silence(&mut self, node: NodeId) {
         let run = &mut self.run;
         let is_new = run.silent.insert(node);
+        // A fence is judged once all nodes have answered or are silent.
+        if matches!(run.phase, ChangePhase::Fence | ChangePhase::Over(_)) {
+            return;
+        }
         match &mut self.machine {
-            // A fence is judged once all nodes have answered or are silent.
-            _ if matches!(run.phase, ChangePhase::Fence | ChangePhase::Over(_)) => {}
             ChangeMachine::Rebalance(rebalance) => rebalance.on_silence(run, node, is_new),
             ChangeMachine::Rejoin(rejoin) => rejoin.on_silence(run, node, is_new),
             ChangeMachine::Repair(repair) => repair.on_silence(run, node),

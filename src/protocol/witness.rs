@@ -48,10 +48,11 @@ impl Witness {
 
     /// Remembers that the log of `node` has reached `mark` in `run`.
     pub fn observe(&mut self, node: NodeId, run: RunId, mark: LogMark) {
-        let seen = self.0.entry(node).or_insert((run, mark));
+        let (seen_in, seen) = self.0.entry(node).or_insert((run, mark));
         // An older mark is that of a late message.
-        if mark >= seen.1 {
-            *seen = (run, mark);
+        if mark >= *seen {
+            *seen_in = run;
+            *seen = mark;
         }
     }
 
@@ -78,7 +79,9 @@ impl Witness {
         let parse = |line: &str| {
             let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
             let [node, run, epoch, sequence] = numbers[..] else { return None };
-            Some((NodeId(node.try_into().ok()?), (RunId(run), LogMark { epoch: Epoch(epoch), sequence })))
+            let node = NodeId(node.try_into().ok()?);
+            let mark = LogMark { epoch: Epoch(epoch), sequence };
+            Some((node, (RunId(run), mark)))
         };
         Witness(text.lines().filter_map(parse).collect())
     }

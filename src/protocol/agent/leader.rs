@@ -115,8 +115,12 @@ impl Agent {
         answer: Result<Reply, Refusal>,
         out: &mut AgentOutbox,
     ) {
-        let is_awaited = |active: &&mut ActiveChange| active.id == change && active.machine.awaits(from, id);
-        let Some(active) = self.active.as_mut().filter(is_awaited) else { return };
+        let Some(active) = &mut self.active else { return };
+        if active.id != change || !active.machine.awaits(from, id) {
+            return;
+        }
+
+        // A restart may have lost pages that were not synced, so the answer of a new run must not continue the stage.
         let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
         if has_restarted {
             active.machine.on_restart(from);
@@ -126,22 +130,25 @@ impl Agent {
         self.drive(now, out);
     }
 
-    /// Returns the next task that something is amiss for, as far as this node knows. Takes O(members), and O(ranges) for
+    /// Returns the next task that the cluster needs, as far as this node knows. Takes O(members), and O(ranges) for
     /// each recovering member.
     pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
         let record = self.election.committed().record();
         if record.change.is_some() {
             return None;
         }
+
         let is_up = |node| self.membership.is_up(node);
         let members = || record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
         let voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node)).map(|_| LeaderTask::ReplaceVoters);
         let foreign = members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
+
         // A leader that has left the ring is about to end. A member that it restored would be left without any voter,
         // while one that still lacks its vote gets it back when it is started alone.
         let stays = record.members.iter().any(|member| member.id == self.me);
         let restorable =
             members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
+
         let is_backing_off = |task: &LeaderTask| {
             self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
         };
@@ -153,14 +160,18 @@ impl Agent {
     /// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its
     /// ranges has too few sound ones.
     pub fn awaited_by(&self, node: NodeId) -> Vec<NodeId> {
-        let (topology, is_up) = (self.election.committed(), |node| self.membership.is_up(node));
+        let topology = self.election.committed();
+        let is_up = |node| self.membership.is_up(node);
         if topology.record().members.iter().all(|member| is_up(member.id)) {
             return Vec::new();
         }
-        let (mut is_short, mut down) = (false, BTreeSet::new());
+
+        let mut is_short = false;
+        let mut down = BTreeSet::new();
         for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
             let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
             let sound = fellows().filter(|&fellow| is_up(fellow) && !self.is_recovering(fellow)).count();
+            // It takes N - W + 1 sound replicas to meet every write quorum.
             is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
             down.extend(fellows().filter(|&fellow| !is_up(fellow)));
         }
@@ -183,11 +194,13 @@ impl Agent {
         if !leads || self.active.is_some() {
             return;
         }
+
         let record = self.election.committed().record();
         // A single node is equal to itself.
         let needs_repair = now >= self.repair_at && record.change.is_none() && record.members.len() > 1;
         let repair = needs_repair.then_some(LeaderTask::Repair);
         let Some(task) = self.next_task(now).or(repair) else { return };
+
         let topology = Arc::clone(self.election.committed());
         let machine = match task {
             LeaderTask::ReplaceVoters => RingChange::replace_voters(topology, now),
@@ -200,7 +213,9 @@ impl Agent {
     }
 
     pub(super) fn on_change_time(&mut self, now: Time, out: &mut AgentOutbox) {
-        if let Some(active) = self.active.as_mut().filter(|active| active.machine.wake_at() <= now) {
+        if let Some(active) = &mut self.active
+            && active.machine.wake_at() <= now
+        {
             active.machine.on_time(now);
             self.drive(now, out);
         }
@@ -209,7 +224,8 @@ impl Agent {
     /// Reacts to the election's events, those from `first_new` on in `out`. This node may have become the leader or been
     /// deposed, or the topology that the change waits for may be committed.
     pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
-        let (mut committed, mut is_deposed) = (None, false);
+        let mut committed = None;
+        let mut is_deposed = false;
         for event in &out.events[first_new..] {
             match event {
                 AgentEvent::Committed(topology) => committed = committed.max(Some(topology.epoch())),
@@ -217,9 +233,11 @@ impl Agent {
                 _ => {}
             }
         }
+
         if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
             let is_published = proposed.take_if(|epoch| Some(*epoch) == committed).is_some();
             let is_agreed = proposed.is_none() && machine.topology().epoch() == self.election.committed().epoch();
+            // Announcing a committed ring needs no agreement, so a leader that has removed itself may still do that.
             if is_deposed && !(is_agreed && machine.only_announces()) {
                 self.abandon(out);
             } else if is_published {
@@ -236,10 +254,13 @@ impl Agent {
         if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
             return;
         }
+
         self.ready_term = Some(term);
         self.backoffs.clear();
         self.repair_at = now.plus(self.options.repair_every);
+        // A change of an earlier term may still be announcing its ring, and only one change may run at a time.
         self.abandon(out);
+
         let committed = Arc::clone(self.election.committed());
         let resumed = committed.stage().map(|_| self.next_change());
         out.events.push(AgentEvent::Leads { term, resumed });
@@ -284,6 +305,7 @@ impl Agent {
         let mut votes = ElectionOutbox::default();
         let proposed = self.election.propose(now, topology, &mut votes);
         out.append(votes);
+
         let record = self.election.committed().record();
         let has_left_voters = record.change.is_none() && !record.voters.contains(&self.me);
         match (proposed, self.change()) {
@@ -303,14 +325,20 @@ impl Agent {
             self.repair_at = now.plus(self.options.repair_every);
         }
         out.events.push(AgentEvent::ChangeEnded { change, ended });
-        let Some(task) = task else { return self.backoffs.clear() };
+
+        let Some(task) = task else {
+            self.backoffs.clear();
+            return;
+        };
+        // Gossip is late, and may still give the reason for this task. Without a back-off it would start again at once.
         self.backoffs.insert(task, (self.incarnation_of(task), now.plus(BACKOFF)));
         self.start_due_task(now, out);
     }
 
     fn abandon(&mut self, out: &mut AgentOutbox) {
         if let Some(ActiveChange { id: change, machine, .. }) = self.active.take() {
-            let (moved, percent) = (machine.moved().clone(), machine.percent());
+            let moved = machine.moved().clone();
+            let percent = machine.percent();
             out.events.push(AgentEvent::ChangeAbandoned { change, moved, percent });
         }
     }

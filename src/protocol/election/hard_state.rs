@@ -56,7 +56,8 @@ impl HardState {
     /// Encodes the hard state for a log, with postcard.
     #[expect(clippy::expect_used, reason = "numbers and bytes of known length always fit a growing vector")]
     pub fn encode(&self) -> Vec<u8> {
-        let accepted = self.accepted.as_ref().map(|it| (it.term, it.topology.encode(), it.former.clone()));
+        let accepted =
+            self.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.encode(), accepted.former.clone()));
         postcard::to_stdvec::<EncodedHardState>(&(self.term, self.vote, accepted)).expect("plain numbers and bytes")
     }
 
@@ -65,10 +66,13 @@ impl HardState {
         let (term, vote, accepted): EncodedHardState = postcard::from_bytes(bytes).ok()?;
         let mut state = HardState { term, vote, accepted: None };
         if let Some((proposed_in, topology, former)) = accepted {
-            let is_valid = proposed_in <= term && former.len() <= MAX_VOTERS;
-            let topology = Arc::new(Topology::new(TopologyRecord::decode(&topology).filter(|_| is_valid)?));
+            if proposed_in > term || former.len() > MAX_VOTERS {
+                return None;
+            }
+            let topology = Arc::new(Topology::new(TopologyRecord::decode(&topology)?));
             state.accepted = Some(AcceptedTopology { term: proposed_in, topology, former });
         }
+
         // Each state has one encoding: this refuses trailing bytes and padded numbers.
         (state.encode() == bytes).then_some(state)
     }
@@ -78,18 +82,25 @@ impl HardState {
     pub fn decode_positions(bytes: &[u8]) -> Option<(u64, Option<NodeId>, Option<TopologyOrder>)> {
         let (term, vote, accepted): EncodedHardState = postcard::from_bytes(bytes).ok()?;
         let Some((proposed_in, topology, _)) = accepted else { return Some((term, vote, None)) };
-        Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch: TopologyRecord::decode(&topology)?.epoch })))
+        let epoch = TopologyRecord::decode(&topology)?.epoch;
+        Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch })))
     }
 
     /// Returns the hard state for a log's last record of it: the default if there is no record, and `None` if the vote
     /// is [lost](LOST_VOTE).
     pub fn from_log(record: Option<&[u8]>) -> Option<HardState> {
-        record.map_or(Some(HardState::default()), HardState::decode)
+        match record {
+            Some(bytes) => HardState::decode(bytes),
+            None => Some(HardState::default()),
+        }
     }
 
     /// Returns the position of the accepted topology, or that of `committed` if none was accepted.
     pub(super) fn newest(&self, committed: &Topology) -> TopologyOrder {
-        self.accepted.as_ref().map_or(TopologyOrder { term: 0, epoch: committed.epoch() }, AcceptedTopology::position)
+        match &self.accepted {
+            Some(accepted) => accepted.position(),
+            None => TopologyOrder { term: 0, epoch: committed.epoch() },
+        }
     }
 }
 
@@ -125,7 +136,8 @@ impl PendingSync {
     /// Sends `message` once all hard states so far are synced. It replaces a waiting message of its kind to that node.
     pub fn send(&mut self, to: NodeId, message: ElectionMessage, out: &mut ElectionOutbox) {
         if self.is_idle() {
-            return out.messages.push((to, message));
+            out.messages.push((to, message));
+            return;
         }
         self.deferred.retain(|(_, node, other)| *node != to || discriminant(other) != discriminant(&message));
         self.deferred.push((self.serial, to, message));
@@ -134,9 +146,11 @@ impl PendingSync {
     /// Releases the messages that waited for the hard states up to `serial`. `newest` is the last one's position.
     pub fn on_durable(&mut self, serial: u64, newest: TopologyOrder, out: &mut ElectionOutbox) {
         self.durable = self.durable.max(serial.min(self.serial));
+        // While a later hard state is not synced, a restart might not find `newest`.
         if self.is_idle() {
             self.newest = newest;
         }
+
         let released = self.deferred.extract_if(.., |(serial, ..)| *serial <= self.durable);
         out.messages.extend(released.map(|(_, to, message)| (to, message)));
     }
@@ -157,12 +171,15 @@ impl JointVoters<'_> {
             replicas: set.iter().copied().collect(),
             need: Level::Quorum.need(set.len()) as u8,
         };
-        Tally::joint(&majority(self.voters), (!self.former.is_empty()).then(|| majority(self.former)).as_ref())
+        let voters = majority(self.voters);
+        let former = if self.former.is_empty() { None } else { Some(majority(self.former)) };
+        Tally::joint(&voters, former.as_ref())
     }
 
     /// Returns each voter once.
     pub fn nodes(self) -> impl Iterator<Item = NodeId> {
-        self.voters.iter().chain(self.former.iter().filter(move |node| !self.voters.contains(node))).copied()
+        let only_former = self.former.iter().filter(move |node| !self.voters.contains(node));
+        self.voters.iter().chain(only_former).copied()
     }
 
     pub fn contains(self, node: NodeId) -> bool {

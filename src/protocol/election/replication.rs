@@ -26,13 +26,18 @@ impl Election {
     pub(super) fn replicate(&mut self, now: Time, next: Arc<Topology>, former: Vec<NodeId>, out: &mut ElectionOutbox) {
         self.state.accepted = Some(AcceptedTopology { term: self.state.term, topology: next, former });
         self.sync.persist(&self.state, out);
+
+        // The times of the answers carry over, or each proposal would extend the rule of a leader that is cut off.
         let mut last_heard = if let Role::Leader(old) = &self.role { old.last_heard.clone() } else { BTreeMap::new() };
         for peer in self.peers() {
             // A new voter counts as heard until it has had time to answer.
             last_heard.entry(peer).or_insert(now);
             self.send_proposal(peer, out);
         }
-        let (acks, next_heartbeat) = (self.voters().tally(), now.plus(self.options.heartbeat));
+
+        // The leader's own acceptance is not counted yet: `on_durable` does that after the sync.
+        let acks = self.voters().tally();
+        let next_heartbeat = now.plus(self.options.heartbeat);
         self.role = Role::Leader(Leadership { acks, is_committed: false, next_heartbeat, last_heard });
     }
 
@@ -41,8 +46,14 @@ impl Election {
         let mut alive = self.voters().tally();
         let Role::Leader(leadership) = &mut self.role else { return };
         leadership.next_heartbeat = now.plus(self.options.heartbeat);
-        let recent = leadership.last_heard.iter().filter(|(_, at)| now.since(**at) < self.options.shortest_timeout);
-        recent.map(|(node, _)| *node).chain([self.me]).for_each(|node| alive.ack(node));
+
+        for (&node, &heard) in &leadership.last_heard {
+            if now.since(heard) < self.options.shortest_timeout {
+                alive.ack(node);
+            }
+        }
+        alive.ack(self.me);
+
         if alive.verdict() == Verdict::Won {
             self.send_heartbeats(self.peers(), out);
         } else {
@@ -53,7 +64,8 @@ impl Election {
 
     /// Handles a voter's answer of this term. A voter that lags gets the proposal again.
     pub(super) fn on_progress(&mut self, now: Time, from: NodeId, newest: TopologyOrder, out: &mut ElectionOutbox) {
-        let (is_voter, has_proposal) = (self.voters().contains(from), newest == self.newest());
+        let is_voter = self.voters().contains(from);
+        let has_proposal = newest == self.newest();
         if is_voter && let Role::Leader(leadership) = &mut self.role {
             leadership.last_heard.insert(from, now);
             if has_proposal { self.on_accepted(from, out) } else { self.send_proposal(from, out) }
@@ -70,6 +82,8 @@ impl Election {
             let peers = self.peers();
             self.commit(out);
             self.send_heartbeats(peers, out);
+
+            // A leader that has dismissed itself leads until the commit, and no longer.
             if !self.voters().contains(self.me) {
                 self.step_down(out);
             }
@@ -85,13 +99,16 @@ impl Election {
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
         // While a proposal is open no commit is announced: voters that accepted it no longer have the one before.
         let committed = self.is_ready_to_propose().then(|| self.committed.epoch());
-        out.messages.extend(peers.into_iter().map(|peer| (peer, Heartbeat { term: self.state.term, committed })));
+        for peer in peers {
+            out.messages.push((peer, Heartbeat { term: self.state.term, committed }));
+        }
     }
 }
 
 /// The voter's side.
 impl Election {
     pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut ElectionOutbox) {
+        // The term must match too: this node may have accepted another topology of that epoch from an earlier leader.
         if committed.is_some_and(|epoch| self.newest() == TopologyOrder { term: self.state.term, epoch }) {
             self.commit(out);
         }

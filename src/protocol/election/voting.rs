@@ -2,17 +2,22 @@
 
 use super::ElectionMessage::{PreVoteRequest, VoteAnswer, VoteRequest};
 use super::{Election, ElectionOutbox, Role, TopologyOrder};
-use crate::protocol::quorum::{Tally, Verdict};
+use crate::protocol::quorum::Verdict;
 use crate::types::{NodeId, Time};
 
 impl Election {
     /// Asks the voters whether they would elect this node. The election timer has fired.
     pub(super) fn pre_campaign(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        (self.role, self.leader) = (Role::PreCandidate(self.voters().tally()), None);
+        self.role = Role::PreCandidate(self.voters().tally());
+        self.leader = None;
+        // Gossip about a newer term stays, because `next_term` must be above it.
         self.gossiped_leader.take_if(|(term, _)| *term <= self.state.term);
         self.reset_timer(now, rng);
+
         let request = PreVoteRequest { term: self.state.term, prospective: self.next_term(), newest: self.newest() };
-        out.messages.extend(self.peers().into_iter().map(|peer| (peer, request.clone())));
+        for peer in self.peers() {
+            out.messages.push((peer, request.clone()));
+        }
         self.on_pre_vote(now, self.me, rng, out);
     }
 
@@ -54,8 +59,10 @@ impl Election {
     }
 
     pub(super) fn vote(&mut self, now: Time, to: NodeId, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        // A repeated request of the same candidate gets the same answer, without another sync.
         if self.state.vote.is_none() {
-            (self.state.vote, self.role) = (Some(to), Role::Follower);
+            self.state.vote = Some(to);
+            self.role = Role::Follower;
             self.reset_timer(now, rng);
             self.sync.persist(&self.state, out);
         }
@@ -66,8 +73,12 @@ impl Election {
     /// Counts the answer to a vote request of this term.
     pub(super) fn on_vote(&mut self, now: Time, from: NodeId, granted: bool, out: &mut ElectionOutbox) {
         let Role::Candidate(votes) = &mut self.role else { return };
-        let count = if granted { Tally::ack } else { Tally::fail };
-        count(votes, from);
+        if granted {
+            votes.ack(from);
+        } else {
+            votes.fail(from);
+        }
+
         match votes.verdict() {
             // If its own vote is not synced yet, it takes office when it is.
             Verdict::Won if self.sync.is_idle() => self.lead(now, out),

@@ -20,49 +20,92 @@ impl Membership {
         let bytes = self.next_digest(now);
         let targets = if self.urgent_rounds > 0 { URGENT_TARGETS } else { 1 };
         self.urgent_rounds = self.urgent_rounds.saturating_sub(1);
-        out.messages.extend(self.accused.drain(..).take(MAX_ACCUSED).map(|node| (node, bytes.clone())));
+
+        for node in self.accused.drain(..).take(MAX_ACCUSED) {
+            out.messages.push((node, bytes.clone()));
+        }
+
         let preferred = if self.responsive.is_empty() { &self.doubtful } else { &self.responsive };
-        out.messages.extend((0..targets).filter_map(|_| pick(preferred, rng)).map(|node| (node, bytes.clone())));
-        if rng().is_multiple_of(self.options.probe_one_in) && !self.responsive.is_empty() {
-            out.messages.extend(pick(&self.doubtful, rng).map(|node| (node, bytes)));
+        for _ in 0..targets {
+            if let Some(node) = pick(preferred, rng) {
+                out.messages.push((node, bytes.clone()));
+            }
+        }
+
+        // Without probes, the sides of a healed partition would never meet. If no member is responsive, the digest has
+        // already gone to a doubtful one.
+        let is_probe_due = rng().is_multiple_of(self.options.probe_one_in);
+        if is_probe_due
+            && !self.responsive.is_empty()
+            && let Some(node) = pick(&self.doubtful, rng)
+        {
+            out.messages.push((node, bytes));
         }
     }
 
     /// Encodes the members from the cursor on, as many as fit into a message, and advances the cursor.
     fn next_digest(&mut self, now: Time) -> Vec<u8> {
-        let rest = self.members.iter().skip(self.members.partition_point(|member| member.node < self.cursor));
-        let mut rest = rest.filter(|member| member.is_gossiped(now, &self.options));
+        let start = self.members.partition_point(|member| member.node < self.cursor);
+        let mut rest = self.members.iter().skip(start).filter(|member| member.is_gossiped(now, &self.options));
         self.outgoing.clear();
         self.outgoing.extend(rest.by_ref().take(MAX_UPDATES).map(RemoteMember::update));
-        let last = rest.next().and(self.outgoing.last()).map_or(NodeId(u32::MAX), |update| update.node);
+
+        // If no member is left over, the digest covers all remaining ids, and the cursor wraps around to 0.
+        let has_more = rest.next().is_some();
+        let last = match self.outgoing.last() {
+            Some(update) if has_more => update.node,
+            _ => NodeId(u32::MAX),
+        };
         let first = std::mem::replace(&mut self.cursor, NodeId(last.0.wrapping_add(1)));
+
         let mut digest = self.message(GossipKind::Digest);
-        (digest.head.first, digest.head.last) = (first, last);
+        digest.head.first = first;
+        digest.head.last = last;
         digest.encode(&self.outgoing)
     }
 
     /// Handles a message of `from`, and answers it.
     pub fn on_gossip(&mut self, now: Time, from: NodeId, bytes: &[u8], out: &mut MembershipOutbox) {
         let mut updates = std::mem::take(&mut self.incoming);
-        match (Gossip::decode(from, bytes, &mut updates), self.member(from).filter(|member| member.record.removed)) {
-            (Err(_), _) => self.dropped += 1,
-            _ if self.own.removed || from == self.me => {}
-            // A removed node that still gossips does not know of its removal.
-            (Ok(gossip), Some(removed)) if gossip.head.kind == GossipKind::Digest && self.own.incarnation > 0 => {
-                out.messages.push((from, self.message(GossipKind::Answer).encode(&[removed.update()])));
-            }
-            (Ok(_), Some(_)) => {}
-            (Ok(gossip), None) => {
-                self.believe(now, &gossip, &updates, out);
-                if self.own.incarnation > 0 && !self.own.removed {
-                    self.reply(now, gossip, &updates, out);
-                }
-            }
+        match Gossip::decode(from, bytes, &mut updates) {
+            Ok(gossip) => self.on_valid_gossip(now, from, gossip, &updates, out),
+            Err(_) => self.dropped += 1,
         }
         self.incoming = updates;
         self.request_incarnation(out);
     }
 
+    fn on_valid_gossip(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        gossip: Gossip<'_>,
+        updates: &[MemberUpdate],
+        out: &mut MembershipOutbox,
+    ) {
+        if self.own.removed || from == self.me {
+            return;
+        }
+
+        if let Some(sender) = self.member(from)
+            && sender.record.removed
+        {
+            // A removed node that still gossips does not know of its removal.
+            if gossip.head.kind == GossipKind::Digest && self.own.incarnation > 0 {
+                let answer = self.message(GossipKind::Answer).encode(&[sender.update()]);
+                out.messages.push((from, answer));
+            }
+            return;
+        }
+
+        self.believe(now, &gossip, updates, out);
+        // The message may just have told this node of its own removal.
+        if self.own.incarnation > 0 && !self.own.removed {
+            self.reply(now, gossip, updates, out);
+        }
+    }
+
+    /// Merges a message into this node's view, and refutes what it says against this node.
     fn believe(&mut self, now: Time, gossip: &Gossip<'_>, updates: &[MemberUpdate], out: &mut MembershipOutbox) {
         self.notice_pause(now);
         // The members were not silent while this node was isolated: it could not hear them.
@@ -70,12 +113,17 @@ impl Membership {
             self.forgive(now.since(self.last_contact), now);
         }
         self.last_contact = now;
+
         self.merge(now, &[gossip.head.sender], out);
         self.merge(now, updates, out);
         for (node, label) in &gossip.labels {
-            let Some(member) = self.position(*node).ok().and_then(|at| self.members.get_mut(at)) else { continue };
-            member.label.get_or_insert_with(|| Arc::from(*label));
+            if let Ok(at) = self.position(*node)
+                && let Some(member) = self.members.get_mut(at)
+            {
+                member.label.get_or_insert_with(|| Arc::from(*label));
+            }
         }
+
         let Ok(at) = updates.binary_search_by_key(&self.me, |update| update.node) else { return };
         let about_me = updates[at].record;
         if about_me.removed {
@@ -92,19 +140,24 @@ impl Membership {
         let mut at = 0;
         for update in updates.iter().filter(|update| update.node != self.me) {
             let node = update.node;
+            // Both lists are ascending, so the search goes on where the last one ended.
             at += self.members.iter().skip(at).take_while(|member| member.node < node).count();
             if let Some(member) = self.members.get_mut(at).filter(|member| member.node == node) {
-                self.reborn += u64::from(update.record.incarnation > member.record.incarnation);
+                if update.record.incarnation > member.record.incarnation {
+                    self.reborn += 1;
+                }
                 out.events.extend(member.merge(update, now, &self.options));
             } else if self.members.len() < MAX_KNOWN {
                 let member = self.members.insert_mut(at, RemoteMember::new(node, now));
                 // Its previous state was only assumed, so the event of this merge means nothing.
                 member.merge(update, now, &self.options);
-                out.events.extend((!member.record.removed).then_some(match member.record.state {
-                    MemberState::Up | MemberState::Suspect => MembershipEvent::Joined { node },
-                    MemberState::Down => MembershipEvent::Died { node },
-                    MemberState::Left => MembershipEvent::Left { node },
-                }));
+                if !member.record.removed {
+                    out.events.push(match member.record.state {
+                        MemberState::Up | MemberState::Suspect => MembershipEvent::Joined { node },
+                        MemberState::Down => MembershipEvent::Died { node },
+                        MemberState::Left => MembershipEvent::Left { node },
+                    });
+                }
                 self.reborn += 1;
             }
         }
@@ -122,6 +175,7 @@ impl Membership {
             GossipKind::Answer if !wants.is_empty() => self.message(GossipKind::Labels),
             GossipKind::Answer | GossipKind::Labels => return,
         };
+
         let label = |node| if node == self.me { Some(&*self.label) } else { self.member(node)?.label.as_deref() };
         reply.labels = wants.iter().filter_map(|node| Some((*node, label(*node)?))).take(MAX_LABELS).collect();
         out.messages.push((head.sender.node, reply.encode(&self.outgoing)));
@@ -130,9 +184,12 @@ impl Membership {
     /// Fills `outgoing` with the records that are newer than those in `digest`, an accusation of its sender included.
     /// Adds the members that the sender does not know at all to `unknown`, because it needs their labels.
     fn collect_news(&mut self, now: Time, head: &GossipHeader, digest: &[MemberUpdate], unknown: &mut Vec<NodeId>) {
-        let (sender, mut digest) = (head.sender, digest.iter().peekable());
-        let covered = self.members.iter().skip(self.members.partition_point(|member| member.node < head.first));
-        for member in covered.take_while(|member| member.node <= head.last).filter(|it| it.node != sender.node) {
+        let sender = head.sender;
+        let mut digest = digest.iter().peekable();
+        let start = self.members.partition_point(|member| member.node < head.first);
+        let covered = self.members.iter().skip(start).take_while(|member| member.node <= head.last);
+        for member in covered.filter(|member| member.node != sender.node) {
+            // Both lists are ascending, so one pass over the digest is enough.
             while digest.next_if(|theirs| theirs.node < member.node).is_some() {}
             match digest.next_if(|theirs| theirs.node == member.node) {
                 Some(theirs) if member.record.has_news_for(&theirs.record) => {}
@@ -141,10 +198,16 @@ impl Membership {
             }
             self.outgoing.push(member.update());
         }
+
+        // One place stays free for an accusation of the sender, which can refute only what it hears of.
         self.outgoing.truncate(MAX_UPDATES - 1);
-        let accused = self.member(sender.node).filter(|member| member.record.has_news_for(&sender.record));
-        if let Some(update) = accused.map(RemoteMember::update) {
-            self.outgoing.insert(self.outgoing.partition_point(|other| other.node < update.node), update);
+        if let Some(accused) = self.member(sender.node)
+            && accused.record.has_news_for(&sender.record)
+        {
+            let update = accused.update();
+            // The receiver drops a message whose updates are not ascending.
+            let at = self.outgoing.partition_point(|other| other.node < update.node);
+            self.outgoing.insert(at, update);
         }
     }
 
@@ -159,5 +222,9 @@ impl Membership {
 
 /// Returns a random one of `nodes`. Draws no number if there are none.
 fn pick(nodes: &[NodeId], rng: &mut dyn FnMut() -> u64) -> Option<NodeId> {
-    (!nodes.is_empty()).then(|| nodes[(rng() % nodes.len() as u64) as usize])
+    if nodes.is_empty() {
+        return None;
+    }
+    let index = rng() % nodes.len() as u64;
+    Some(nodes[index as usize])
 }

@@ -34,7 +34,8 @@ struct Suspicion {
 impl RemoteMember {
     /// Creates a member that has not been heard of yet.
     pub fn new(node: NodeId, now: Time) -> RemoteMember {
-        let (record, arrivals) = (MemberRecord::default(), ArrivalWindow::new(now));
+        let record = MemberRecord::default();
+        let arrivals = ArrivalWindow::new(now);
         let suspicion = Suspicion { since: now, ..Suspicion::default() };
         RemoteMember { node, label: None, record, ended_at: now, arrivals, suspicion, local_state: Up }
     }
@@ -50,7 +51,8 @@ impl RemoteMember {
     }
 
     pub fn view(&self, now: Time, options: &MembershipOptions) -> MemberView {
-        let (MemberRecord { state, incarnation, epoch, .. }, phi) = (self.believed(), self.phi(now, options));
+        let MemberRecord { state, incarnation, epoch, .. } = self.believed();
+        let phi = self.phi(now, options);
         MemberView { node: self.node, label: self.label.clone(), state, phi, incarnation, epoch }
     }
 
@@ -72,12 +74,16 @@ impl RemoteMember {
 
     /// Merges gossip about the member. Returns an event if the believed state changes.
     pub fn merge(&mut self, update: &MemberUpdate, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
-        let (old, before, mut news) = (self.record, self.state(), update.record);
+        let old = self.record;
+        let before = self.state();
+        let mut news = update.record;
+
         // After a partition, the other side calls members dead that this side has heard all along. They may refute.
         if news.state == Down && news.incarnation == old.incarnation && before < Down && !self.is_silent(now, options) {
             news.state = Suspect;
         }
         self.record.merge(&news);
+
         let is_reborn = self.record.incarnation > old.incarnation;
         if is_reborn || self.record.heartbeat > old.heartbeat {
             if is_reborn || before >= Down {
@@ -86,12 +92,17 @@ impl RemoteMember {
             } else {
                 self.arrivals.record(now, &options.detector);
             }
-            (self.local_state, self.suspicion.first_hand) = (Up, false);
+            self.local_state = Up;
+            self.suspicion.first_hand = false;
         }
+
+        // Only a new suspicion starts the timeout. Otherwise repeated gossip would put the death off for ever.
         if self.record.state == Suspect && (is_reborn || old.state != Suspect) {
             self.suspicion = Suspicion { since: now, ..Suspicion::default() };
         }
+        // An accusation of an earlier incarnation has been refuted, and seconds nothing.
         self.suspicion.seconded |= update.first_hand && news.incarnation == self.record.incarnation;
+
         if self.record.has_ended() && !old.has_ended() {
             self.ended_at = now;
         }
@@ -106,14 +117,18 @@ impl RemoteMember {
         if self.record.removed || self.record.state >= Down {
             return None;
         }
-        let (before, is_convicted) = (self.state(), self.phi(now, options) >= options.detector.convict_at);
+
+        let before = self.state();
+        let is_convicted = self.phi(now, options) >= options.detector.convict_at;
         self.suspicion.first_hand = is_convicted && !is_isolated;
+
         // An isolated observer changes nothing that it gossips, and does not rely on other observers.
         let state = if is_isolated { &mut self.local_state } else { &mut self.record.state };
         let is_seconded = self.suspicion.seconded && !is_isolated;
         let timeout = if is_seconded { options.suspicion } else { options.lone_suspicion() };
         if is_convicted && *state == Up {
-            (*state, self.suspicion.since) = (Suspect, now);
+            *state = Suspect;
+            self.suspicion.since = now;
             self.suspicion.seconded &= is_isolated;
         } else if is_convicted && now.since(self.suspicion.since) >= timeout {
             *state = Down;
@@ -132,8 +147,14 @@ impl RemoteMember {
     }
 
     fn event(&self, before: MemberState, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
-        let (node, incarnation) = (self.node, self.record.incarnation);
-        (self.state() != before).then(|| match self.state() {
+        let state = self.state();
+        if state == before {
+            return None;
+        }
+
+        let node = self.node;
+        let incarnation = self.record.incarnation;
+        Some(match state {
             Up if before == Suspect => MembershipEvent::Refuted { node, incarnation },
             Up => MembershipEvent::Returned { node, incarnation },
             Suspect => MembershipEvent::Suspected { node, phi: self.phi(now, options) },

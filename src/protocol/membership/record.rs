@@ -76,7 +76,9 @@ impl MemberRecord {
         } else if other.incarnation == self.incarnation {
             self.state = self.state.max(other.state);
             if other.heartbeat > self.heartbeat {
-                (self.heartbeat, self.epoch, self.condition) = (other.heartbeat, other.epoch, other.condition);
+                self.heartbeat = other.heartbeat;
+                self.epoch = other.epoch;
+                self.condition = other.condition;
             }
         }
         self.removed |= other.removed;
@@ -104,14 +106,20 @@ const FLAGS: [u8; 3] = [16, 32, 64];
 
 impl From<MemberUpdate> for EncodedUpdate {
     fn from(MemberUpdate { node, record, first_hand }: MemberUpdate) -> EncodedUpdate {
-        let code = match record.state {
-            _ if record.removed => REMOVED,
-            MemberState::Suspect if first_hand => FIRST_HAND,
-            state => state as u8,
+        let mut byte = if record.removed {
+            REMOVED
+        } else if record.state == MemberState::Suspect && first_hand {
+            FIRST_HAND
+        } else {
+            record.state as u8
         };
+
         let DataHealth { has_foreign_data, recovering, lost_vote } = record.condition;
-        let flags = [has_foreign_data, recovering, lost_vote].into_iter().zip(FLAGS);
-        let byte = flags.fold(code, |byte, (is_set, flag)| if is_set { byte | flag } else { byte });
+        for (is_set, flag) in [has_foreign_data, recovering, lost_vote].into_iter().zip(FLAGS) {
+            if is_set {
+                byte |= flag;
+            }
+        }
         (node, record.incarnation, record.heartbeat, record.epoch, byte)
     }
 }

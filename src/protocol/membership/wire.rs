@@ -66,6 +66,7 @@ impl<'a> Gossip<'a> {
     /// Encodes the message with `updates`.
     pub fn encode(&self, updates: &[MemberUpdate]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
+        // Only the first byte stays: the checksum overwrites the others below.
         bytes.resize(PREFIX, VERSION);
         #[expect(clippy::expect_used, reason = "numbers, text and lists of known length always have a postcard form")]
         let mut bytes = postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes).expect("gossip");
@@ -81,13 +82,14 @@ impl<'a> Gossip<'a> {
         take_list(&mut rest, MAX_UPDATES, updates)?;
         take_list(&mut rest, MAX_LABELS, &mut gossip.labels)?;
         take_list(&mut rest, MAX_LABELS, &mut gossip.wants)?;
+
         let covered = gossip.head.first..=gossip.head.last;
         let is_valid = rest.is_empty()
             && gossip.head.sender.node == from
             && updates.is_sorted_by(|one, next| one.node < next.node)
             && updates.iter().all(|update| covered.contains(&update.node) && update.node != from)
             && gossip.labels.iter().all(|(_, label)| check_label(label).is_ok());
-        is_valid.then_some(gossip).ok_or(InvalidGossip::Content)
+        if is_valid { Ok(gossip) } else { Err(InvalidGossip::Content) }
     }
 }
 
@@ -109,9 +111,16 @@ fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, InvalidGossip
 
 /// Decodes a list into `into`. A count above `max` is refused before anything is allocated for it.
 fn take_list<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8], max: usize, into: &mut Vec<T>) -> Result<(), InvalidGossip> {
-    let count = Some(take::<usize>(bytes)?).filter(|count| *count <= max).ok_or(InvalidGossip::Content)?;
+    let count = take::<usize>(bytes)?;
+    if count > max {
+        return Err(InvalidGossip::Content);
+    }
+
     into.clear();
-    (0..count).try_for_each(|_| take(bytes).map(|item| into.push(item)))
+    for _ in 0..count {
+        into.push(take(bytes)?);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -87,8 +87,9 @@ impl Operation {
 
     /// Makes a get ask all replicas for their values at once, and repair only after its answer.
     pub fn ask_all(&mut self) {
-        self.as_get().is_blocking = false;
-        self.as_get().read.ask_all();
+        let get = self.as_get();
+        get.is_blocking = false;
+        get.read.ask_all();
     }
 
     /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
@@ -97,6 +98,7 @@ impl Operation {
         if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
             return true;
         }
+
         get.replan.adopt(plan.epoch);
         get.repair_plan = repair_plan;
         if let Some(repair) = &mut get.repair {
@@ -111,7 +113,8 @@ impl Operation {
     /// Returns the number of distinct versions that a get has seen; 0 for a put.
     pub fn versions_seen(&self) -> usize {
         let Operation::Get(get) = self else { return 0 };
-        get.read.versions().filter_map(|(_, version)| version).collect::<BTreeSet<_>>().len()
+        let versions: BTreeSet<Version> = get.read.versions().filter_map(|(_, version)| version).collect();
+        versions.len()
     }
 
     fn as_get(&mut self) -> &mut Get {
@@ -123,24 +126,35 @@ impl Operation {
 impl Get {
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
-        match self.state {
-            GetState::Open => match self.advance() {
+        if self.state == GetState::Open {
+            match self.advance() {
                 Verdict::Won => return self.answer(),
                 // Under a newer topology the get may still succeed.
                 Verdict::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
-                _ if self.timed_out => return self.give_up(Outcome::Indeterminate),
-                _ if let Some(topology) = self.replan.topology.take() => return Step::Replan(topology),
-                _ => {}
-            },
-            GetState::Comparing if self.read.progress.is_quiet() => self.compare(),
-            _ => {}
+                Verdict::Lost | Verdict::Pending => {}
+            }
+            if self.timed_out {
+                return self.give_up(Outcome::Indeterminate);
+            }
+            if let Some(topology) = self.replan.topology.take() {
+                return Step::Replan(topology);
+            }
+        } else if self.state == GetState::Comparing && self.read.progress.is_quiet() {
+            self.compare();
         }
+
         if self.timed_out || (self.state == GetState::Answered && self.is_quiet()) {
             self.state = GetState::Closed;
         }
+        if self.state == GetState::Closed {
+            return Step::Drained;
+        }
+
         match &mut self.repair {
-            _ if self.state == GetState::Closed => Step::Drained,
-            Some(repair) => repair.progress.next_send(true).map_or(Step::Wait, |to| to.step(&repair.request)),
+            Some(repair) => match repair.progress.next_send(true) {
+                Some(replica) => replica.step(&repair.request),
+                None => Step::Wait,
+            },
             None => self.read.poll(),
         }
     }
@@ -151,8 +165,10 @@ impl Get {
         if let Some(repair) = &self.repair {
             return repair.progress.tally.verdict();
         }
+
         match self.read.progress.tally.verdict() {
             Verdict::Won if self.read.ensure_value() => return self.pick_winner(),
+            // A quorum has answered, but the value of the newest version has not arrived yet.
             Verdict::Won => {}
             Verdict::Pending => self.read.ask_quorum(),
             Verdict::Lost => return Verdict::Lost,
@@ -165,6 +181,7 @@ impl Get {
     fn pick_winner(&mut self) -> Verdict {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
+
         // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
         let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
@@ -178,19 +195,26 @@ impl Get {
     fn read_repair(&mut self) -> Verdict {
         let Some(winner) = &self.winner else { return Verdict::Won };
         let mut repair = self.new_repair(winner);
-        let up_to_date = self.read.versions().filter(|(_, version)| *version >= Some(winner.version));
-        up_to_date.for_each(|(node, _)| repair.count(node));
+        for (node, version) in self.read.versions() {
+            if version >= Some(winner.version) {
+                repair.count(node);
+            }
+        }
+
         let repair = self.repair.insert(repair);
         if self.is_blocking && repair.progress.tally.verdict() != Verdict::Won {
             repair.send_to_alive();
             return Verdict::Pending;
         }
+
+        // The replicas that are up to date were counted above. So of those that answered, only the stale ones are idle.
         repair.send_to(|node| self.read.progress.acks.contains(node));
         Verdict::Won
     }
 
     fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {
-        let (key, absent) = (self.read.key.clone(), self.read.progress.absent);
+        let key = self.read.key.clone();
+        let absent = self.read.progress.absent;
         Box::new(QuorumWrite::new(self.repair_plan, key, winner.clone(), Origin::ReadRepair, absent))
     }
 
@@ -203,7 +227,8 @@ impl Get {
     fn compare(&mut self) {
         self.read.ensure_value();
         if self.read.progress.is_quiet() {
-            (self.state, self.winner) = (GetState::Answered, self.read.finish());
+            self.state = GetState::Answered;
+            self.winner = self.read.finish();
             self.read_repair();
         }
     }
@@ -212,8 +237,10 @@ impl Get {
         self.state = GetState::Answered;
         if self.compares_later() {
             self.read.ask_rest();
-            (self.state, self.retry_at) = (GetState::Comparing, self.retry_at.plus(RETRY_EVERY));
+            self.state = GetState::Comparing;
+            self.retry_at = self.retry_at.plus(RETRY_EVERY);
         }
+
         // A replica that was not read acknowledges the write-back too, whether or not it lacked the winner.
         let was_stale = |node: &NodeId| {
             let newest = self.winner.as_ref().map(|winner| winner.version);
@@ -227,10 +254,11 @@ impl Get {
     /// Answers without a quorum. Repairs stop too.
     fn give_up(&mut self, outcome: fn(MissingReplicas) -> Outcome) -> Step<'static> {
         self.state = GetState::Closed;
-        Step::Answer(outcome(match &self.repair {
+        let missing = match &self.repair {
             Some(repair) => MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) },
             None => self.read.missing(),
-        }))
+        };
+        Step::Answer(outcome(missing))
     }
 
     fn is_quiet(&self) -> bool {
@@ -263,13 +291,16 @@ impl Get {
     /// stale replica.
     fn on_late_version(&mut self, from: NodeId, version: Option<Version>) {
         let Some(winner) = &self.winner else { return };
-        match (self.state, version >= Some(winner.version)) {
-            (GetState::Open, true) => self.repair.iter_mut().for_each(|repair| repair.count(from)),
-            (GetState::Answered, false) => {
-                let repair = self.repair.take().unwrap_or_else(|| self.new_repair(winner));
-                self.repair.insert(repair).send_to(|node| node == from);
-            }
-            _ => {}
+        let is_up_to_date = version >= Some(winner.version);
+        if self.state == GetState::Open
+            && is_up_to_date
+            && let Some(repair) = &mut self.repair
+        {
+            repair.count(from);
+        } else if self.state == GetState::Answered && !is_up_to_date {
+            // If the quorum agreed, there is no repair yet.
+            let repair = self.repair.take().unwrap_or_else(|| self.new_repair(winner));
+            self.repair.insert(repair).send_to(|node| node == from);
         }
     }
 
@@ -282,15 +313,21 @@ impl Get {
             (Some(repair), Refusal::BelowFloor { floor })
                 if floor >= repair.version && !self.repair_plan.current.replicas.contains(from) =>
             {
-                return repair.count(from);
+                repair.count(from);
+                return;
             }
             (None, _) | (_, Refusal::Recovering) => {}
             (Some(repair), refusal) => repair.on_reply(from, Err(refusal), &mut self.replan),
         }
+
+        // The refusal may have been about the read after all, so the get stops waiting for that answer.
         self.read.progress.set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
+
         // A sound replica lacks the winner, and its floor refuses it. So the key was deleted everywhere, and the
         // tombstone has been collected (KV-7). The get treats the winner as deleted, and looks at the rest again.
-        if let Some(refused) = self.repair.take_if(|repair| self.state == GetState::Open && repair.floor.is_some()) {
+        if self.state == GetState::Open
+            && let Some(refused) = self.repair.take_if(|repair| repair.floor.is_some())
+        {
             self.read.forget(refused.version);
             self.winner = None;
         }
@@ -306,13 +343,18 @@ impl Get {
         if self.timed_out || now < self.retry_at {
             return;
         }
+
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) => widened = self.read.widen(),
             (GetState::Open, Some(repair)) => repair.retry(),
-            (GetState::Comparing, _) => self.read.progress.set_state(ProgressState::Idle, |it| it.is_pending()),
+            // The client has its answer, so the comparison goes on without the silent replicas.
+            (GetState::Comparing, _) => {
+                self.read.progress.set_state(ProgressState::Idle, |replica| replica.is_pending())
+            }
             _ => {}
         }
+
         // Replicas that were asked just now get as much time as the first ones.
         self.retry_at = now.plus(if widened { WIDEN_AFTER } else { RETRY_EVERY });
     }

@@ -37,7 +37,9 @@ impl NodeList {
 
     #[inline]
     pub fn extend(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
-        nodes.into_iter().for_each(|node| self.push(node));
+        for node in nodes {
+            self.push(node);
+        }
     }
 
     #[inline]

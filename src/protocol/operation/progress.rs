@@ -57,7 +57,8 @@ impl<T> ReplicaProgress<T> {
     /// keep the driver busy.
     pub fn on_behind(&mut self) {
         if self.state == Sent && !self.was_behind {
-            (self.state, self.was_behind) = (TopologyDue, true);
+            self.state = TopologyDue;
+            self.was_behind = true;
         }
     }
 
@@ -98,8 +99,12 @@ impl<T: Copy> ProgressTracker<T> {
     pub fn new(plan: WritePlan, absent: NodeList, vote: T) -> ProgressTracker<T> {
         let nodes = NodeList::union(&plan.current, plan.next.as_ref());
         let idle = |node| ReplicaProgress { node, state: Idle, asked: false, open_sends: 0, was_behind: false, vote };
+        // The array has a fixed size, so that an operation needs no allocation. Places from `len` on are never read.
         let mut replicas = [idle(NodeId(u32::MAX)); MAX_PLAN_NODES];
-        replicas.iter_mut().zip(nodes.as_slice()).for_each(|(replica, node)| replica.node = *node);
+        for (replica, node) in replicas.iter_mut().zip(nodes.as_slice()) {
+            replica.node = *node;
+        }
+
         let tally = Tally::joint(&plan.current, plan.next.as_ref());
         ProgressTracker { plan, tally, acks: NodeList::NONE, absent, replicas, len: nodes.len() }
     }
@@ -133,7 +138,11 @@ impl<T: Copy> ProgressTracker<T> {
     /// Sets the state of the replicas that match `filter`.
     #[inline]
     pub fn set_state(&mut self, state: ProgressState, filter: impl Fn(&ReplicaProgress<T>) -> bool) {
-        self.iter_mut().filter(|replica| filter(replica)).for_each(|replica| replica.state = state);
+        for replica in self.iter_mut() {
+            if filter(replica) {
+                replica.state = state;
+            }
+        }
     }
 
     /// Returns `true` if nothing is to be sent, and no answer is awaited.
@@ -150,14 +159,19 @@ impl<T: Copy> ProgressTracker<T> {
             replica.state = TopologySent;
             return Some(*replica);
         }
+
         let replica = self.iter_mut().find(|replica| replica.state == Due && (first_sends || replica.asked))?;
-        (replica.state, replica.asked, replica.open_sends) = (Sent, true, replica.open_sends.saturating_add(1));
+        replica.state = Sent;
+        replica.asked = true;
+        replica.open_sends = replica.open_sends.saturating_add(1);
         Some(*replica)
     }
 
     /// Treats every unanswered message as lost, so that it is sent again.
     pub fn retry(&mut self) {
-        self.iter_mut().for_each(|replica| replica.was_behind = false);
+        for replica in self.iter_mut() {
+            replica.was_behind = false;
+        }
         self.set_state(Due, |replica| replica.state == Sent);
         self.set_state(TopologyDue, |replica| replica.state == TopologySent);
     }
@@ -172,8 +186,14 @@ impl<T: Copy> ProgressTracker<T> {
     /// Returns a new tally in which the replicas in `acked` have acknowledged, and the failed ones have failed.
     pub fn tally_of(&self, acked: NodeList) -> Tally {
         let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
-        acked.as_slice().iter().for_each(|node| tally.ack(*node));
-        self.iter().filter(|replica| matches!(replica.state, Failed(_))).for_each(|replica| tally.fail(replica.node));
+        for &node in acked.as_slice() {
+            tally.ack(node);
+        }
+        for replica in self.iter() {
+            if matches!(replica.state, Failed(_)) {
+                tally.fail(replica.node);
+            }
+        }
         tally
     }
 
@@ -197,9 +217,10 @@ impl<T: Copy> ProgressTracker<T> {
 
     /// Describes a quorum that was not reached, and blames the replicas that match `is_missing`.
     pub fn missing(&self, is_missing: impl Fn(&ReplicaProgress<T>) -> bool) -> MissingReplicas {
-        let missing = self.iter().filter(|replica| is_missing(replica));
-        let missing = missing.map(|replica| (replica.node, replica.failure_reason())).collect();
-        MissingReplicas { needed: self.tally.lacking().unwrap_or(self.plan.current.need), acks: self.acks, missing }
+        let blamed = self.iter().filter(|replica| is_missing(replica));
+        let missing = blamed.map(|replica| (replica.node, replica.failure_reason())).collect();
+        let needed = self.tally.lacking().unwrap_or(self.plan.current.need);
+        MissingReplicas { needed, acks: self.acks, missing }
     }
 }
 
@@ -215,7 +236,8 @@ impl PendingReplan {
     /// Records a topology that is newer than the refused plan.
     pub fn learn(&mut self, topology: Arc<Topology>) {
         if topology.epoch() > self.newest {
-            (self.newest, self.topology) = (topology.epoch(), Some(topology));
+            self.newest = topology.epoch();
+            self.topology = Some(topology);
         }
     }
 

@@ -27,7 +27,7 @@ pub struct Put {
     horizon: Time,
     /// Set if a version from the future hides the put's present version.
     is_hidden: bool,
-    /// Set once the version is above all that a quorum had. A slightly newer one is then of a concurrent put.
+    /// Set once the version is above all that a quorum had. A slightly newer one belongs to a concurrent put.
     is_above_quorum: bool,
     retry_at: Time,
     deadline: Time,
@@ -55,17 +55,16 @@ impl Operation {
     pub fn put(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Operation {
         let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
         write.send_to_alive();
-        let (replan, state, retry_at) = (PendingReplan::default(), PutState::Open, now.plus(RETRY_EVERY));
         Operation::Put(Put {
             write,
-            replan,
-            state,
+            replan: PendingReplan::default(),
+            state: PutState::Open,
             timed_out: false,
             new_versions: 0,
             horizon: Time::NEVER,
             is_hidden: false,
             is_above_quorum: false,
-            retry_at,
+            retry_at: now.plus(RETRY_EVERY),
             deadline,
         })
     }
@@ -83,7 +82,9 @@ impl Operation {
         let put = self.as_put();
         if put.state == PutState::AwaitingVersion {
             put.write.restart(put.write.progress.plan, version);
-            (put.state, put.new_versions, put.is_hidden) = (PutState::Open, put.new_versions + 1, false);
+            put.state = PutState::Open;
+            put.new_versions += 1;
+            put.is_hidden = false;
         }
     }
 
@@ -120,6 +121,8 @@ impl Operation {
 }
 
 impl Put {
+    /// Returns the next step.
+    ///
     /// The order matters. A newer topology comes before giving up, because the put may still succeed under it. Giving
     /// up comes before sending, because an unsent put cannot be applied. Sending comes before the answer, because a
     /// driver may be slow to poll again after it.
@@ -128,26 +131,43 @@ impl Put {
         if self.state == PutState::Closed {
             return Step::Drained;
         }
+
         let verdict = self.write.progress.tally.verdict();
+        // A quorum is not enough for a hidden put: reads would return the version from the future instead (KV-10).
         let won = verdict == Verdict::Won && !self.is_hidden;
-        if let Some(topology) = self.replan.topology.take_if(|_| !won && !self.timed_out) {
+        if !won
+            && !self.timed_out
+            && let Some(topology) = self.replan.topology.take()
+        {
             return Step::Replan(topology);
         }
-        if let Some(above) = self.write.floor.filter(|_| self.is_hidden && self.may_start_over())
+
+        // A hidden put starts over only when a quorum has answered. Fewer replicas might all lack the highest version.
+        if self.is_hidden
+            && self.may_start_over()
+            && let Some(floor) = self.write.floor
             && self.write.has_heard_quorum()
         {
-            (self.state, self.is_above_quorum) = (PutState::AwaitingVersion, true);
-            return Step::NewVersion { above: self.write.newer.map_or(above, |newer| newer.max(above)) };
+            self.state = PutState::AwaitingVersion;
+            self.is_above_quorum = true;
+            let above = self.write.newer.map_or(floor, |newer| newer.max(floor));
+            return Step::NewVersion { above };
         }
+
         let is_lost = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
         if is_lost && let Some(step) = self.give_up() {
             return step;
         }
+
+        // A lost put goes to no further replica: that one might apply it, and the put could no longer fail cleanly.
+        // A hidden put does, because it needs the answers of a quorum.
+        let first_sends = verdict != Verdict::Lost || self.is_hidden;
         if !self.timed_out
-            && let Some(replica) = self.write.progress.next_send(verdict != Verdict::Lost || self.is_hidden)
+            && let Some(replica) = self.write.progress.next_send(first_sends)
         {
             return replica.step(&self.write.request);
         }
+
         match self.state {
             PutState::Open if won => self.answer(),
             PutState::Answered => self.drain(),
@@ -179,7 +199,9 @@ impl Put {
             Err(Refusal::BelowFloor { floor }) => floor,
             _ => return None,
         };
-        (self.state == PutState::Open && version >= own && version.time > self.horizon).then_some(version)
+
+        let hides_put = version >= own && version.time > self.horizon;
+        (self.state == PutState::Open && hides_put).then_some(version)
     }
 
     fn may_start_over(&self) -> bool {
@@ -192,6 +214,7 @@ impl Put {
         if let Some(target) = self.write.next_hint(false) {
             return Step::Hint { target };
         }
+
         self.state = PutState::Answered;
         let QuorumWrite { version, newer, .. } = self.write;
         Step::Answer(Outcome::Stored { version, acks: self.write.progress.acks, newer })
@@ -204,28 +227,44 @@ impl Put {
         if self.is_hidden && self.may_start_over() && self.write.wins_above_floor() {
             return None;
         }
+
+        // A replica may have applied the put. Until the deadline, its refusal may still show that it has not, or a
+        // retry may get past a floor. Either is better than an indeterminate outcome.
         let untouched = self.write.is_untouched();
         if !untouched && !self.timed_out && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
             return None;
         }
+
+        // Only a put that nobody has applied takes a new version here. Otherwise it could take effect twice.
         let may_retry = untouched && self.may_start_over();
-        if let Some(above) = self.write.floor.filter(|_| may_retry && self.write.wins_above_floor()) {
+        if may_retry
+            && self.write.wins_above_floor()
+            && let Some(above) = self.write.floor
+        {
             self.state = PutState::AwaitingVersion;
             return Some(Step::NewVersion { above });
         }
-        if let Some(target) = self.write.next_hint(true).filter(|_| !untouched) {
+
+        // An untouched put is about to fail, and a hint would make it visible later.
+        if let Some(target) = self.write.next_hint(true)
+            && !untouched
+        {
             return Some(Step::Hint { target });
         }
+
         // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
         self.state = PutState::Closed;
         let missing = self.write.missing(self.timed_out);
-        Some(Step::Answer(if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) }))
+        let outcome = if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) };
+        Some(Step::Answer(outcome))
     }
 
     /// After the answer: waits for the remaining replicas, then asks for hints for those that lack the entry.
     #[inline]
     fn drain(&mut self) -> Step<'static> {
-        if let Some(topology) = self.replan.topology.take_if(|_| !self.timed_out) {
+        if !self.timed_out
+            && let Some(topology) = self.replan.topology.take()
+        {
             Step::Replan(topology)
         } else if !self.timed_out && !self.write.progress.is_quiet() {
             Step::Wait
@@ -244,6 +283,7 @@ impl Put {
     pub(super) fn on_time(&mut self, now: Time) {
         self.timed_out |= now >= self.deadline;
         match self.state {
+            // Only an open put can give up, and the client must get its answer at the deadline.
             PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
             PutState::Open if !self.timed_out && now >= self.retry_at => {
                 self.write.retry();

@@ -43,7 +43,9 @@ impl ReplicaProgress<Vote> {
     /// Schedules a new question. The replica may be behind for this one too.
     #[inline]
     fn ask(&mut self, wants_value: bool) {
-        (self.state, self.was_behind, self.vote.wants_value) = (Due, false, wants_value);
+        self.state = Due;
+        self.was_behind = false;
+        self.vote.wants_value = wants_value;
     }
 
     fn is_asked_for_value(&self) -> bool {
@@ -68,8 +70,10 @@ impl QuorumRead {
     #[inline]
     pub fn poll(&mut self) -> Step<'_> {
         let Some(replica) = self.progress.next_send(true) else { return Step::Wait };
-        let (epoch, key, wants_value) = (self.progress.plan.epoch, self.key.clone(), replica.vote.wants_value);
-        let request = if wants_value { Request::Get { epoch, key } } else { Request::Version { epoch, key } };
+        let epoch = self.progress.plan.epoch;
+        let key = self.key.clone();
+        let request =
+            if replica.vote.wants_value { Request::Get { epoch, key } } else { Request::Version { epoch, key } };
         replica.step(self.request.insert(request))
     }
 
@@ -78,16 +82,24 @@ impl QuorumRead {
     pub fn ask_quorum(&mut self) {
         let ProgressTracker { plan, absent, .. } = self.progress;
         for set in std::iter::once(&plan.current).chain(&plan.next) {
+            // An outdated replica is asked again under the next plan, so it needs no substitute.
             let members = self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
-            let expected = members.filter(|it| it.vote.cast || it.is_pending() || it.state == Outdated).count();
+            let expected = members
+                .filter(|replica| replica.vote.cast || replica.is_pending() || replica.state == Outdated)
+                .count();
             let mut missing = usize::from(set.need).saturating_sub(expected);
+
+            // The second pass over the set reaches the replicas that are believed dead: the others are no longer idle.
             let alive = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
             for node in alive.chain(set.replicas.as_slice()) {
                 if missing == 0 {
                     break;
                 }
-                let wants_value = !self.has_value_reply && !self.progress.iter().any(|it| it.is_asked_for_value());
-                if let Some(replica) = self.progress.get_mut(*node).filter(|replica| replica.state == Idle) {
+                let wants_value =
+                    !self.has_value_reply && !self.progress.iter().any(|replica| replica.is_asked_for_value());
+                if let Some(replica) = self.progress.get_mut(*node)
+                    && replica.state == Idle
+                {
                     replica.ask(wants_value);
                     missing -= 1;
                 }
@@ -98,26 +110,36 @@ impl QuorumRead {
     /// Asks the idle replicas for their versions, except those believed dead.
     pub fn ask_rest(&mut self) {
         let absent = self.progress.absent;
-        let rest = self.progress.iter_mut().filter(|replica| replica.state == Idle && !absent.contains(replica.node));
-        rest.for_each(|replica| replica.ask(false));
+        for replica in self.progress.iter_mut() {
+            if replica.state == Idle && !absent.contains(replica.node) {
+                replica.ask(false);
+            }
+        }
     }
 
     /// Asks all replicas for their values.
     pub fn ask_all(&mut self) {
-        self.progress.iter_mut().for_each(|replica| replica.ask(true));
+        for replica in self.progress.iter_mut() {
+            replica.ask(true);
+        }
     }
 
     /// Asks the silent replicas again, and all idle ones. Returns `true` if the read tries something new.
     pub fn widen(&mut self) -> bool {
         self.progress.retry();
+
+        // If a quorum has answered, only the value is missing. More versions would not help.
         if self.progress.tally.verdict() == Verdict::Won && (self.fetch_newest() || self.give_up_newest()) {
             return true;
         }
+
         // The replica that was asked for the value may be dead, so one more is asked for it.
-        let (mut wants_value, mut widened) = (!self.has_value_reply, false);
+        let mut wants_value = !self.has_value_reply;
+        let mut widened = false;
         for replica in self.progress.iter_mut().filter(|replica| replica.state == Idle) {
             replica.ask(wants_value);
-            (wants_value, widened) = (false, true);
+            wants_value = false;
+            widened = true;
         }
         widened
     }
@@ -126,7 +148,10 @@ impl QuorumRead {
     #[inline]
     pub fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
         let answered = self.progress.iter().filter(|replica| replica.vote.cast);
-        answered.map(|replica| (replica.node, Some(replica.vote.version).filter(|version| *version > self.floor)))
+        answered.map(|replica| {
+            let version = replica.vote.version;
+            (replica.node, (version > self.floor).then_some(version))
+        })
     }
 
     #[inline]
@@ -139,6 +164,7 @@ impl QuorumRead {
     #[inline]
     pub fn ensure_value(&mut self) -> bool {
         let newest = self.newest();
+        // `None` is below every version: if no replica has an entry, there is no value to wait for.
         let has_value = newest <= self.best.as_ref().map(|(entry, _)| entry.version);
         if !has_value && !self.progress.iter().any(|replica| replica.has(newest) && replica.is_asked_for_value()) {
             self.fetch_newest();
@@ -150,7 +176,9 @@ impl QuorumRead {
     fn fetch_newest(&mut self) -> bool {
         let newest = self.newest();
         let holder = self.progress.iter_mut().find(|replica| replica.has(newest) && replica.state == Done);
-        holder.map(|replica| replica.ask(true)).is_some()
+        let Some(holder) = holder else { return false };
+        holder.ask(true);
+        true
     }
 
     /// Forgets the replicas that named the newest version but do not send its value, if the others are a quorum. That
@@ -158,22 +186,28 @@ impl QuorumRead {
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
         let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
-        let is_quorum = self.progress.tally_of(others).verdict() == Verdict::Won;
-        if is_quorum {
-            let holders = self.progress.iter_mut().filter(|replica| replica.has(newest));
-            holders.for_each(|replica| replica.vote = Vote { wants_value: true, ..NO_VOTE });
-            self.recount();
+        if self.progress.tally_of(others).verdict() != Verdict::Won {
+            return false;
         }
-        is_quorum
+
+        for replica in self.progress.iter_mut() {
+            if replica.has(newest) {
+                replica.vote = Vote { wants_value: true, ..NO_VOTE };
+            }
+        }
+        self.recount();
+        true
     }
 
     /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of the acks.
     #[inline]
     pub fn finish(&mut self) -> Option<Entry> {
         self.progress.set_state(Idle, |replica| replica.is_pending() && replica.state != Sent);
+
         let (entry, sender) = self.best.clone()?;
         let acks = self.progress.acks.as_slice();
         if acks.iter().skip(1).any(|node| *node == sender) {
+            // A `NodeList` keeps only the first occurrence of a node.
             self.progress.acks = std::iter::once(&sender).chain(acks).copied().collect();
         }
         Some(entry)
@@ -182,7 +216,9 @@ impl QuorumRead {
     /// Handles `Reply::Value` of a replica that was asked.
     pub fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
         let version = entry.as_ref().map(|entry| entry.version);
-        if let Some(entry) = entry.filter(|entry| self.best.as_ref().is_none_or(|(best, _)| entry.supersedes(best))) {
+        if let Some(entry) = entry
+            && self.best.as_ref().is_none_or(|(best, _)| entry.supersedes(best))
+        {
             self.best = Some((entry, from));
         }
         self.has_value_reply = true;
@@ -193,16 +229,21 @@ impl QuorumRead {
     #[inline]
     pub fn on_version(&mut self, from: NodeId, version: Option<Version>, floor: Version, with_value: bool) {
         let Some(replica) = self.progress.get_mut(from) else { return };
+
+        // A floor proves a delete only at a replica that lacks the key. An entry at or below it must not be returned.
         if version.is_none() {
             self.floor = self.floor.max(floor);
         }
         self.best.take_if(|(best, _)| best.version <= self.floor);
+
         // Usually an older version is a late reply. But a replica that is asked for the value of a version may have
         // dropped it since. It is believed, because this reply too was made after the get began.
         let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
         replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
         replica.vote.cast = true;
+
+        // A version alone does not answer a request for the value.
         if with_value || !replica.vote.wants_value {
             replica.state = Done;
         }
@@ -214,6 +255,7 @@ impl QuorumRead {
     pub fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
         let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+
         let reason = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
             Refusal::Stale { topology } if topology.epoch() > planned => {
@@ -228,15 +270,20 @@ impl QuorumRead {
             // Late answers to an earlier plan, or to a write.
             _ => return,
         };
+
         // If it has named a version before, that no longer counts: the value must come from a quorum without it.
-        (replica.state, replica.vote) = (Failed(reason), NO_VOTE);
+        replica.state = Failed(reason);
+        replica.vote = NO_VOTE;
         self.recount();
     }
 
     /// Treats `version` as deleted.
     pub fn forget(&mut self, version: Version) {
-        let holders = self.progress.iter_mut().filter(|replica| replica.vote.version == version);
-        holders.for_each(|replica| replica.vote.version = Version::ZERO);
+        for replica in self.progress.iter_mut() {
+            if replica.vote.version == version {
+                replica.vote.version = Version::ZERO;
+            }
+        }
         self.best.take_if(|(best, _)| best.version == version);
     }
 
@@ -247,13 +294,17 @@ impl QuorumRead {
     /// Continues under a newer plan. Answers stay where [`ProgressTracker::replan`] allows it.
     pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan, may_keep_answers: bool) -> bool {
         let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
-        if !answers_stay {
-            (self.best, self.floor, self.has_value_reply) = (None, Version::ZERO, false);
-        }
-        for before in old.iter().filter(|_| answers_stay) {
-            let Some(replica) = self.progress.get_mut(before.node) else { continue };
-            (replica.asked, replica.vote) = (before.asked, Vote { wants_value: false, ..before.vote });
-            replica.state = if before.vote.cast { Done } else { Idle };
+        if answers_stay {
+            for before in old.iter() {
+                let Some(replica) = self.progress.get_mut(before.node) else { continue };
+                replica.asked = before.asked;
+                replica.vote = Vote { wants_value: false, ..before.vote };
+                replica.state = if before.vote.cast { Done } else { Idle };
+            }
+        } else {
+            self.best = None;
+            self.floor = Version::ZERO;
+            self.has_value_reply = false;
         }
         self.recount();
         answers_stay

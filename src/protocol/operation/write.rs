@@ -33,7 +33,8 @@ impl QuorumWrite {
     /// Creates a write that sends nothing yet.
     #[inline]
     pub fn new(plan: WritePlan, key: Key, entry: Entry, origin: Origin, absent: NodeList) -> QuorumWrite {
-        let (version, progress) = (entry.version, ProgressTracker::new(plan, absent, ()));
+        let version = entry.version;
+        let progress = ProgressTracker::new(plan, absent, ());
         let request = Request::Put { epoch: plan.epoch, key, entry, origin };
         QuorumWrite { request, version, progress, newer: None, floor: None, hinted: NodeList::NONE, left_behind: false }
     }
@@ -89,7 +90,9 @@ impl QuorumWrite {
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>, replan: &mut PendingReplan) {
         match answer {
             // A reply with an older version is about the version that this put had before a floor refused it.
-            Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|it| it >= self.version) => self.on_stored(from, newer),
+            Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
+                self.on_stored(from, newer)
+            }
             Ok(Reply::Fenced { epoch, .. }) => self.progress.on_fenced(from, epoch),
             Ok(_) => {}
             Err(refusal) => self.on_refusal(from, refusal, replan),
@@ -109,6 +112,7 @@ impl QuorumWrite {
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
         let planned = self.progress.plan.epoch;
         let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+
         replica.state = match refusal {
             Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
             Refusal::Stale { topology } if topology.epoch() > planned => {
@@ -126,10 +130,13 @@ impl QuorumWrite {
             Refusal::ReadOnly => Failed(ReadOnly),
             Refusal::Stopped => Failed(Stopped),
         };
+
         // These refusals prove that one copy was not applied; if several were sent, the others may have been.
         if replica.open_sends == 1 && matches!(replica.state, Outdated | Floored | Failed(Refused)) {
             replica.open_sends = 0;
         }
+
+        // An outdated replica is asked again under the next plan, so it may still acknowledge.
         if replica.state != Outdated {
             self.progress.tally.fail(from);
         }
@@ -144,13 +151,16 @@ impl QuorumWrite {
         let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
         for before in old.iter() {
             let Some(replica) = self.progress.get_mut(before.node) else {
+                // The node has left the plan. If it may have the entry, the put must never be reported as failed.
                 self.left_behind |= may_have_applied(before);
                 continue;
             };
+            // An acknowledgement may stop counting, but the replica has still applied the entry.
             replica.open_sends = before.open_sends.max(u8::from(is_done(before)));
             replica.asked = answers_stay && before.asked;
             replica.state = if answers_stay && is_done(before) { Done } else { Idle };
         }
+
         self.progress.recount(is_done);
         self.resend();
         answers_stay
@@ -160,14 +170,17 @@ impl QuorumWrite {
     pub fn restart(&mut self, plan: WritePlan, version: Version) {
         self.left_behind |= !self.is_untouched();
         self.progress = ProgressTracker::new(plan, self.progress.absent, ());
-        (self.version, self.floor) = (version, None);
+        self.version = version;
+        self.floor = None;
         self.newer.take_if(|newer| *newer <= version);
         self.resend();
     }
 
+    /// Updates the request to the present plan and version, and schedules it.
     fn resend(&mut self) {
         if let Request::Put { epoch, entry, .. } = &mut self.request {
-            (*epoch, entry.version) = (self.progress.plan.epoch, self.version);
+            *epoch = self.progress.plan.epoch;
+            entry.version = self.version;
         }
         self.send_to_alive();
     }

@@ -53,6 +53,7 @@ impl Rebalance {
         if run.phase == ChangePhase::Fence
             && let Some(node) = missing_at_fence(run)
         {
+            // From ReadBoth on, the change only goes forward, so it has to wait for the node.
             let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying));
             if can_abort {
                 self.abort(run, node);
@@ -63,6 +64,7 @@ impl Rebalance {
             self.abort(run, node);
             return true;
         }
+
         match (stage, &run.phase) {
             (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
             (Some(Stage::Copying), ChangePhase::Fence) => self.start_copying(run),
@@ -110,7 +112,8 @@ impl Rebalance {
     fn plan_copies(&self, run: &ChangeRun) -> Result<StreamPlan, NodeId> {
         let mut plan = StreamPlan::default();
         for moved in run.topology.moves() {
-            let (gainers, losers) = (moved.new.without(&moved.old), moved.old.without(&moved.new));
+            let gainers = moved.new.without(&moved.old);
+            let losers = moved.old.without(&moved.new);
             for (index, &gainer) in gainers.as_slice().iter().enumerate() {
                 if run.silent.contains(&gainer) {
                     return Err(gainer);
@@ -123,11 +126,13 @@ impl Rebalance {
                     plan.add(kind, &[donor], &[gainer], moved.range);
                 }
             }
+
             if is_forced(run) {
                 // The quorum of a write may be gone with the dead, and a new quorum could miss the survivor that has it.
                 let survivors = moved.old.without(&losers);
                 plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
             } else if gainers.is_empty() {
+                // Nobody replaces the owners that lose this range, so they push to those that keep it.
                 plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
             }
         }
@@ -170,10 +175,11 @@ fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
 /// Returns a node that stays, if all that stay have lost their votes and the change can still abort. The new ring would
 /// have no voter.
 fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
-    let (record, stage) = (run.topology.record(), run.topology.stage());
+    let record = run.topology.record();
+    let stage = run.topology.stage();
     let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying)) && !record.voters.is_empty();
     let staying = || record.next_members().iter().map(|member| member.id);
-    staying().next().filter(|_| can_abort && staying().all(|node| run.lost_vote.contains(&node)))
+    if can_abort && staying().all(|node| run.lost_vote.contains(&node)) { staying().next() } else { None }
 }
 
 /// Chooses the `old` owners that a new owner copies from (MOVE-2). An error names a silent node that is needed.
@@ -200,8 +206,10 @@ fn start_retiring(run: &mut ChangeRun) {
         // The last node leaves. The fence follows every write there was, so its digest is final.
         let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
         let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
-        return run.enter(ChangePhase::Digest, requests);
+        run.enter(ChangePhase::Digest, requests);
+        return;
     }
+
     let mut plan = StreamPlan::default();
     for moved in run.topology.moves() {
         plan.add(StreamKind::Push, moved.old.without(&moved.new).as_slice(), moved.new.as_slice(), moved.range);

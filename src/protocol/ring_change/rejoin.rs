@@ -63,7 +63,8 @@ impl Rejoin {
 
     /// Starts the phase after the one that is complete. Returns false if the change has to wait.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
-        let (node, epoch) = (self.node, run.topology.epoch());
+        let node = self.node;
+        let epoch = run.topology.epoch();
         match (&run.phase, self.kind) {
             (ChangePhase::Fence, _) if !run.fenced.contains(&node) => {
                 let Some(silent) = run.silent_targets().next() else { return false };
@@ -90,9 +91,14 @@ impl Rejoin {
 
     /// Gives up, goes on without `silent`, or chooses other donors. `is_new`: it was not silent before.
     pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
+        if silent == self.node {
+            run.give_up(silent);
+            return;
+        }
+
+        // A hand-off ends with a discard, so a majority of the owners of each range must have the data by then.
         let has_majorities = || self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners));
         match self.kind {
-            _ if silent == self.node => run.give_up(silent),
             RejoinKind::HandOff if has_majorities() => run.leave_out(silent),
             RejoinKind::HandOff => run.give_up(silent),
             _ if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) => self.start_restoring(run),
@@ -102,7 +108,9 @@ impl Rejoin {
 
     /// Handles the restart of `node`. If it is the one being restored, it may have lost writes of the new epoch too.
     pub fn on_restart(&mut self, node: NodeId) {
-        self.has_raised_epoch &= node != self.node;
+        if node == self.node {
+            self.has_raised_epoch = false;
+        }
     }
 
     /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, all
@@ -111,7 +119,11 @@ impl Rejoin {
         let node = self.node;
         let is_sound =
             |owner: &NodeId| *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner);
-        let (mut from_sound, mut from_all, mut is_short) = (StreamPlan::default(), StreamPlan::default(), false);
+
+        // One short range decides for all ranges, so both plans are built.
+        let mut from_sound = StreamPlan::default();
+        let mut from_all = StreamPlan::default();
+        let mut is_short = false;
         for (range, owners) in self.ranges(&run.topology) {
             let needed = owners.len() - Level::Quorum.need(owners.len()) + 1;
             let donors: Replicas = owners.as_slice().iter().copied().filter(is_sound).take(needed).collect();
@@ -121,16 +133,22 @@ impl Rejoin {
             from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
             from_all.add(StreamKind::Prune, donors.as_slice(), &[node], range);
         }
+
         if self.kind == RejoinKind::OnlineRestore {
+            // A silent replica may hold an acknowledged write that the others lack.
             let awaited = run.silent_targets().next();
-            if let Some(silent) = awaited.filter(|_| is_short) {
-                return run.give_up(silent);
+            if is_short && let Some(silent) = awaited {
+                run.give_up(silent);
+                return;
             }
+            // The new epoch shuts out the writes under way: see the module's page. Its fence leads here again.
             if !self.has_raised_epoch {
                 self.has_raised_epoch = true;
-                return run.publish(run.topology.next_record());
+                run.publish(run.topology.next_record());
+                return;
             }
         }
+
         run.moved.possible_loss = is_short;
         let plan = if is_short { from_all } else { from_sound };
         run.stream(plan);

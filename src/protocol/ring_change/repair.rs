@@ -81,8 +81,10 @@ impl Repair {
 
     /// Starts the phase after the one that is complete. Returns true: a repair never waits for a silent node.
     pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
-        let (epoch, version) = (run.topology.epoch(), Version { time: self.floor, ..Version::ZERO });
+        let epoch = run.topology.epoch();
+        let version = Version { time: self.floor, ..Version::ZERO };
         let promise = |ranges| Request::Promise { epoch, ranges, version };
+
         match run.phase {
             ChangePhase::Fence => match run.fence_targets.first() {
                 Some(&silent) if run.fenced.is_empty() => run.give_up(silent),
@@ -90,9 +92,11 @@ impl Repair {
             },
             ChangePhase::Digest if !self.has_promised => {
                 self.choose_floors();
-                match self.floor_requests(promise) {
-                    promises if promises.is_empty() => self.narrow_down(run),
-                    promises => run.enter(ChangePhase::Promise, promises),
+                let promises = self.floor_requests(promise);
+                if promises.is_empty() {
+                    self.narrow_down(run);
+                } else {
+                    run.enter(ChangePhase::Promise, promises);
                 }
             }
             ChangePhase::Digest => self.narrow_down(run),
@@ -107,6 +111,7 @@ impl Repair {
                 let raises = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
                 run.enter(ChangePhase::Finish, raises);
             }
+            // It takes the clocks of two owners to expire values, so that one clock that is ahead destroys none.
             ChangePhase::Sync if self.has_dead_entries && self.owners().len() > 1 => {
                 let expire = Request::Expire { epoch, by: self.floor };
                 run.enter(ChangePhase::Finish, self.owners().into_iter().map(|owner| (owner, expire.clone())));
@@ -118,7 +123,9 @@ impl Repair {
 
     /// Goes on without `node`, and without raising floors.
     pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId) {
-        self.groups.iter_mut().for_each(|group| group.owners.retain(|&owner| owner != node));
+        for group in &mut self.groups {
+            group.owners.retain(|&owner| owner != node);
+        }
         self.may_raise_floors = false;
         run.moved.left_out.insert(node);
         run.leave_out(node);
@@ -137,8 +144,11 @@ impl Repair {
             self.floor = self.floor.min(now);
             self.has_dead_entries |= digests.iter().any(|digest| digest.tombstones > 0);
         }
+
         for (ranges, digest) in groups.iter().zip(digests) {
-            if let Some(part) = ranges.first().and_then(|range| self.parts.get_mut(&range.first)) {
+            if let Some(range) = ranges.first()
+                && let Some(part) = self.parts.get_mut(&range.first)
+            {
                 part.digests.insert(from, digest);
             }
         }
@@ -150,8 +160,10 @@ impl Repair {
     }
 
     fn start_comparing(&mut self, run: &mut ChangeRun) {
+        // A floor declares every missing key deleted. So all data must be at its owners, and all of them must answer.
         self.may_raise_floors = run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
         let gets_floor = self.owners_are_equal && self.may_raise_floors;
+
         let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
         for (range, owners) in run.topology.ring().ranges() {
             let mut owners = owners.as_slice().to_vec();
@@ -162,6 +174,7 @@ impl Repair {
             owners.retain(|owner| !run.silent.contains(owner));
             self.groups.push(OwnerGroup { owners, ranges: join_adjacent(ranges), gets_floor, tombstones: 0 });
         }
+
         run.moved.left_out = run.silent.clone();
         run.moved.compared.groups = self.groups.len() as u64;
         if gets_floor { run.stream(StreamPlan::default()) } else { self.compare_groups(run, |_| true) }
@@ -184,21 +197,28 @@ impl Repair {
         for part in self.parts.values() {
             for owner in self.groups[part.group].owners.iter().filter(|owner| !part.digests.contains_key(owner)) {
                 let batch = batches.entry(*owner).or_default();
-                if batch.iter().map(|ranges| ranges.len()).sum::<usize>() + part.ranges.len() > run.limits.digest_ranges
-                {
+                let batched: usize = batch.iter().map(|ranges| ranges.len()).sum();
+                if batched + part.ranges.len() > run.limits.digest_ranges {
                     full.push((*owner, mem::take(batch)));
                 }
                 batch.push(Arc::clone(&part.ranges));
                 run.moved.compared.digests += 1;
             }
         }
-        let (epoch, batches) = (run.topology.epoch(), full.into_iter().chain(batches));
+
+        let epoch = run.topology.epoch();
+        let batches = full.into_iter().chain(batches);
         run.enter(ChangePhase::Digest, batches.map(|(owner, groups)| (owner, Request::Digest { epoch, groups })));
     }
 
     /// Chooses the groups that get a floor: those with tombstones, and those in which an owner missed a floor.
     fn choose_floors(&mut self) {
-        for (index, group) in self.groups.iter_mut().enumerate().filter(|_| self.may_raise_floors) {
+        self.has_promised = true;
+        if !self.may_raise_floors {
+            return;
+        }
+
+        for (index, group) in self.groups.iter_mut().enumerate() {
             let mut sums = vec![RangeDigest::default(); group.owners.len()];
             for part in self.parts.values().filter(|part| part.group == index) {
                 for (sum, owner) in sums.iter_mut().zip(&group.owners) {
@@ -208,13 +228,16 @@ impl Repair {
             group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
             group.gets_floor = group.tombstones > 0 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
         }
-        self.has_promised = true;
     }
 
     /// Returns a `request` for each owner of ranges that get a floor, made from those ranges.
     fn floor_requests(&self, request: impl Fn(Arc<[TokenRange]>) -> Request) -> BTreeMap<NodeId, Request> {
+        if !self.may_raise_floors {
+            return BTreeMap::new();
+        }
+
         let mut by_owner: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
-        for group in self.groups.iter().filter(|group| self.may_raise_floors && group.gets_floor) {
+        for group in self.groups.iter().filter(|group| group.gets_floor) {
             for &owner in &group.owners {
                 by_owner.entry(owner).or_default().extend(&group.ranges);
             }
@@ -230,21 +253,30 @@ impl Repair {
             if digests.windows(2).all(|pair| pair[0].holds_same(pair[1])) {
                 continue;
             }
+
             // An owner without entries lacks all of them, so there is nothing to locate.
             let is_located = digests.iter().all(|digest| digest.versions <= run.limits.repair_versions)
                 || digests.iter().any(|digest| digest.versions == 0);
-            match cut(&part.ranges, run.limits.repair_parts) {
-                pieces if is_located || pieces.len() < 2 => self.unequal.push(part),
-                pieces => self.parts.extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges))),
+            let pieces = cut(&part.ranges, run.limits.repair_parts);
+            if is_located || pieces.len() < 2 {
+                self.unequal.push(part);
+            } else {
+                self.parts.extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges)));
             }
         }
+
         if !self.parts.is_empty() {
-            return self.request_digests(run);
+            self.request_digests(run);
+            return;
         }
+
         let mut plan = StreamPlan::default();
         for part in &self.unequal {
             let owners = &self.groups[part.group].owners;
-            part.ranges.iter().for_each(|&range| plan.add(StreamKind::Repair, owners, owners, range));
+            // Digests do not say which owner is right, so each one sends to all the others.
+            for &range in part.ranges.iter() {
+                plan.add(StreamKind::Repair, owners, owners, range);
+            }
         }
         run.stream(plan);
     }
@@ -260,7 +292,9 @@ fn join_adjacent(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
     ranges.sort_unstable();
     ranges.dedup_by(|next, last| {
         let touches = last.last.0.checked_add(1) == Some(next.first.0);
-        last.last = if touches { next.last } else { last.last };
+        if touches {
+            last.last = next.last;
+        }
         touches
     });
     ranges
@@ -271,6 +305,8 @@ fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
     let [TokenRange { first, last }] = ranges else {
         return ranges.chunks(ranges.len().div_ceil(max).max(1)).map(Arc::from).collect();
     };
+
+    // A single range is cut by tokens. The last piece may end at the highest token, so the sums must not overflow.
     let width = (last.0 - first.0) / max as u64 + 1;
     let starts = std::iter::successors(Some(first.0), |start| start.checked_add(width).filter(|next| *next <= last.0));
     let piece =

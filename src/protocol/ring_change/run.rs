@@ -114,15 +114,20 @@ impl ChangeRun {
         while self.phase == ChangePhase::Stream
             && self.started < self.streams.len().min(self.finished.saturating_add(self.limits.streams))
         {
+            let index = self.started;
             self.started += 1;
-            self.continue_stream(self.started - 1, self.streams[self.started - 1].next_page());
+            let first_page = self.streams[index].next_page();
+            self.continue_stream(index, first_page);
         }
+
         while let Some(id) = self.due.pop_first() {
+            // The request may have been answered or withdrawn since it became due.
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
             sent.last_sent = self.now;
             let request = if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
             return Some(ChangeStep::Send { to: sent.to, id, request });
         }
+
         match &self.phase {
             ChangePhase::Publish => {
                 self.phase = ChangePhase::Publishing;
@@ -181,7 +186,8 @@ impl ChangeRun {
     pub fn stream(&mut self, plan: StreamPlan) {
         let answers = |stream: &Stream| !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver);
         self.streams = plan.into_streams(self.topology.epoch()).filter(answers).collect();
-        (self.started, self.finished) = (0, 0);
+        self.started = 0;
+        self.finished = 0;
         self.enter(ChangePhase::Stream, []);
     }
 
@@ -266,8 +272,12 @@ impl ChangeRun {
             && epoch >= self.topology.epoch()
         {
             self.fenced.insert(from);
-            self.recovering.extend(condition.recovering.then_some(from));
-            self.lost_vote.extend(condition.lost_vote.then_some(from));
+            if condition.recovering {
+                self.recovering.insert(from);
+            }
+            if condition.lost_vote {
+                self.lost_vote.insert(from);
+            }
             self.has_foreign_data |= condition.has_foreign_data;
         }
     }
@@ -295,10 +305,18 @@ impl ChangeRun {
     pub fn leave_out(&mut self, node: NodeId) {
         self.inflight.retain(|_, sent| {
             let ends_stream = sent.stream.is_some_and(|index| self.streams[index].involves(node));
-            self.finished += usize::from(ends_stream);
+            if ends_stream {
+                self.finished += 1;
+            }
             sent.to != node && !ends_stream
         });
-        self.streams[self.started..].iter_mut().filter(|stream| stream.involves(node)).for_each(Stream::cancel);
+
+        // A cancelled stream has no first page, so it counts as finished when its turn comes.
+        for stream in &mut self.streams[self.started..] {
+            if stream.involves(node) {
+                stream.cancel();
+            }
+        }
     }
 
     /// Returns the nodes of `set` that are not silent.

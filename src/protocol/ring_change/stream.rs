@@ -46,8 +46,17 @@ impl StreamPlan {
     pub fn into_streams(self, epoch: Epoch) -> impl Iterator<Item = Stream> {
         self.0.into_iter().map(move |((donor, receiver, kind), mut ranges)| {
             ranges.sort_unstable();
-            let (ranges, floors, missing) = (ranges.into(), Vec::new(), Vec::new());
-            Stream { donor, receiver, floors, kind, epoch, ranges, cursor: None, more: true, missing }
+            Stream {
+                donor,
+                receiver,
+                floors: Vec::new(),
+                kind,
+                epoch,
+                ranges: ranges.into(),
+                cursor: None,
+                more: true,
+                missing: Vec::new(),
+            }
         })
     }
 }
@@ -72,9 +81,15 @@ pub struct Stream {
 impl Stream {
     /// Returns the request for the next page, or `None` after the last.
     pub fn next_page(&self) -> Option<(NodeId, Request)> {
+        if !self.more {
+            return None;
+        }
+
+        let (lister, _) = self.roles();
         let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
-        let (ranges, after) = (Arc::clone(&self.ranges), self.cursor.clone());
-        self.more.then_some((self.roles().0, Request::Page { epoch: self.epoch, ranges, after, values }))
+        let ranges = Arc::clone(&self.ranges);
+        let after = self.cursor.clone();
+        Some((lister, Request::Page { epoch: self.epoch, ranges, after, values }))
     }
 
     /// Returns the node whose pages are read, and the node that gets them.
@@ -89,10 +104,13 @@ impl Stream {
         reply: Reply,
         moved: &mut TransferStats,
     ) -> Option<(NodeId, Request)> {
-        let (epoch, (lister, confirmer)) = (self.epoch, self.roles());
+        let epoch = self.epoch;
+        let (lister, confirmer) = self.roles();
+
         let within_page = match (request, reply) {
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
                 self.turn_page(entries.last().map(|(key, _)| key), more);
+                // Only the first page carries floors. They are kept for the sync, when all pages have arrived.
                 if after.is_none() {
                     self.floors.clone_from(&floors);
                 }
@@ -120,7 +138,7 @@ impl Stream {
             }
             (Request::Entries { keys, .. }, Reply::Page { entries, more, .. }) => {
                 // Large values fill a page before all keys are answered.
-                if let Some((last, _)) = entries.last().filter(|_| more) {
+                if more && let Some((last, _)) = entries.last() {
                     self.missing = keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
                 }
                 self.absorb(Vec::new(), entries)
@@ -160,11 +178,17 @@ impl Stream {
 
     fn fetch_missing(&mut self) -> Option<(NodeId, Request)> {
         let keys = mem::take(&mut self.missing);
-        (!keys.is_empty()).then_some((self.donor, Request::Entries { epoch: self.epoch, keys }))
+        if keys.is_empty() {
+            return None;
+        }
+        Some((self.donor, Request::Entries { epoch: self.epoch, keys }))
     }
 
     fn absorb(&self, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)>) -> Option<(NodeId, Request)> {
-        let is_empty = entries.is_empty() && floors.is_empty();
-        (!is_empty).then_some((self.receiver, Request::Absorb { epoch: self.epoch, floors, entries }))
+        // A page without entries is still sent if it has floors: they move with the range.
+        if entries.is_empty() && floors.is_empty() {
+            return None;
+        }
+        Some((self.receiver, Request::Absorb { epoch: self.epoch, floors, entries }))
     }
 }

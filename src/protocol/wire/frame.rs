@@ -64,23 +64,36 @@ impl<'a> Frames<'a> {
 
     fn decode_next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.rest;
-        match *bytes {
-            _ if !MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) => return Err(FrameError::Foreign),
-            [_, _, _, found, ..] if found != VERSION => return Err(FrameError::Version { found }),
-            _ => {}
+
+        // These checks need no whole header, so that a reader does not wait for the rest of a foreign message.
+        let magic = &bytes[..bytes.len().min(MAGIC.len())];
+        if !MAGIC.starts_with(magic) {
+            return Err(FrameError::Foreign);
         }
+        if let [_, _, _, found, ..] = *bytes
+            && found != VERSION
+        {
+            return Err(FrameError::Version { found });
+        }
+
         let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
         let [.., kind, a, b, c, d] = *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
+        // Checked before the content is awaited, or a damaged length could make a reader buffer gigabytes.
         if length > MAX_CONTENT_BYTES {
             return Err(FrameError::TooLong);
         }
+
         let end = HEADER_BYTES + length;
         let (frame, rest) = bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
+        if frame[end..] != xxh3_64(&frame[..end]).to_le_bytes() {
+            return Err(FrameError::Damaged);
+        }
+
+        let content = &frame[HEADER_BYTES..end];
         let frame = match kind {
-            _ if frame[end..] != xxh3_64(&frame[..end]).to_le_bytes() => return Err(FrameError::Damaged),
-            Envelope::KIND => Frame::Envelope(decode(&frame[HEADER_BYTES..end])?),
-            PeerList::KIND => Frame::Peers(decode(&frame[HEADER_BYTES..end])?),
+            Envelope::KIND => Frame::Envelope(decode(content)?),
+            PeerList::KIND => Frame::Peers(decode(content)?),
             _ => return Err(FrameError::Unsound),
         };
         self.rest = rest;
@@ -92,7 +105,12 @@ impl Iterator for Frames<'_> {
     type Item = Result<Frame, FrameError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        (!self.has_failed && !self.rest.is_empty()).then(|| self.decode_next().inspect_err(|_| self.has_failed = true))
+        if self.has_failed || self.rest.is_empty() {
+            return None;
+        }
+        let frame = self.decode_next();
+        self.has_failed = frame.is_err();
+        Some(frame)
     }
 }
 
@@ -112,13 +130,17 @@ pub(super) fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result
     if !content.is_valid() {
         return Err(FrameError::Unsound);
     }
-    let (start, content_start) = (into.len(), into.len() + HEADER_BYTES);
+
+    let start = into.len();
+    let content_start = start + HEADER_BYTES;
     into.extend_from_slice(&MAGIC);
+    // The four zeros stand for the length, which is known only once the content is encoded.
     into.extend_from_slice(&[VERSION, C::KIND, 0, 0, 0, 0]);
     if postcard::to_io(content, &mut *into).is_err() || into.len() - content_start > C::MAX_BYTES {
         into.truncate(start);
         return Err(FrameError::TooLong);
     }
+
     let length = (into.len() - content_start) as u32;
     into[content_start - size_of::<u32>()..content_start].copy_from_slice(&length.to_le_bytes());
     into.extend_from_slice(&xxh3_64(&into[start..]).to_le_bytes());
@@ -130,8 +152,10 @@ fn decode<C: FrameContent>(bytes: &[u8]) -> Result<C, FrameError> {
     if bytes.len() > C::MAX_BYTES {
         return Err(FrameError::TooLong);
     }
-    let is_canonical = |content: &C| postcard::serialize_with_flavor(content, CompareWith(bytes)) == Ok(true);
-    postcard::from_bytes(bytes).ok().filter(is_canonical).filter(C::is_valid).ok_or(FrameError::Unsound)
+
+    let content: C = postcard::from_bytes(bytes).map_err(|_| FrameError::Unsound)?;
+    let is_canonical = postcard::serialize_with_flavor(&content, CompareWith(bytes)) == Ok(true);
+    if is_canonical && content.is_valid() { Ok(content) } else { Err(FrameError::Unsound) }
 }
 
 /// A postcard output that writes nothing. It fails at the first byte that differs from the expected ones.
