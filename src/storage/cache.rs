@@ -59,6 +59,7 @@ impl Cache {
     /// Creates a cache for at most `capacity` values, which may be 0. Memory is allocated as values arrive.
     pub fn new(capacity: usize) -> Cache {
         let count = if capacity < SHARDED_FROM { 1 } else { 1 << (capacity / SHARD_VALUES).min(MAX_SHARDS).ilog2() };
+        // The first shards take the remainder, so that the shares add up to the capacity.
         let share = |index: usize| (capacity / count + usize::from(index < capacity % count)).min(u32::MAX as usize);
         let shard = |index| CacheLine(Mutex::new(CacheShard { capacity: share(index), ..CacheShard::default() }));
         Cache { shards: (0..count).map(shard).collect(), capacity }
@@ -85,6 +86,7 @@ impl Cache {
         if self.capacity == 0 {
             return CacheIndex::NONE;
         }
+
         let mut shard = self.shard(key);
         let index = shard.vacate();
         shard.clock += 1;
@@ -100,14 +102,19 @@ impl Cache {
         if index == CacheIndex::NONE {
             return index;
         }
+
         // `value` is a parameter, so whatever it holds in the end is freed after the lock is released.
         let mut shard = self.shard(key);
         let Some(((_, version), cached)) = shard.touch((key.token(), old), index) else { return CacheIndex::NONE };
         *version = new;
+
         // Copying frees the new allocation, which is warm and will be reused soon, instead of the cold old one.
-        match Value::get_mut(cached).filter(|cached| cached.len() == value.len()) {
-            Some(cached) => cached.copy_from_slice(&value),
-            None => mem::swap(cached, &mut value),
+        if let Some(bytes) = Value::get_mut(cached)
+            && bytes.len() == value.len()
+        {
+            bytes.copy_from_slice(&value);
+        } else {
+            mem::swap(cached, &mut value);
         }
         index
     }
@@ -116,7 +123,9 @@ impl Cache {
     pub fn remove(&self, key: &Key, version: Version, index: CacheIndex) {
         let mut shard = self.shard(key);
         let removed = shard.find((key.token(), version), index).and_then(|entry| entry.value.take());
-        shard.free.extend(removed.is_some().then_some(index.0));
+        if removed.is_some() {
+            shard.free.push(index.0);
+        }
         // The value is freed after the lock is released.
         drop(shard);
     }
@@ -133,11 +142,14 @@ impl Cache {
 
     /// Returns the counters, in O(shards).
     pub fn stats(&self) -> CacheStats {
-        self.shards.iter().map(|shard| lock(&shard.0)).fold(CacheStats::default(), |sum, shard| CacheStats {
-            hits: sum.hits + shard.hits,
-            misses: sum.misses + shard.misses,
-            entries: sum.entries + shard.len(),
-        })
+        let mut stats = CacheStats::default();
+        for line in &self.shards {
+            let shard = lock(&line.0);
+            stats.hits += shard.hits;
+            stats.misses += shard.misses;
+            stats.entries += shard.len();
+        }
+        stats
     }
 
     /// Prefetches the lock of the shard of `key`.
@@ -149,14 +161,18 @@ impl Cache {
     /// Prefetches the entry at `index`.
     #[inline]
     pub(super) fn prefetch_entry(&self, key: &Key, index: CacheIndex) {
-        self.shard(key).entries.get(index.0 as usize).inspect(|entry| entry.prefetch());
+        let shard = self.shard(key);
+        if let Some(entry) = shard.entries.get(index.0 as usize) {
+            entry.prefetch();
+        }
     }
 
     /// Prefetches the beginning of the value at `index`.
     #[inline]
     pub(super) fn prefetch_value(&self, key: &Key, index: CacheIndex) {
-        if let Some(CacheLine(CacheEntry { value: Some((_, value)), .. })) =
-            self.shard(key).entries.get(index.0 as usize)
+        let shard = self.shard(key);
+        if let Some(CacheLine(entry)) = shard.entries.get(index.0 as usize)
+            && let Some((_, value)) = &entry.value
         {
             prefetch_bytes(value);
         }
@@ -223,22 +239,27 @@ impl CacheShard {
     /// Returns the entry for another value: a free one, a new one, or the least recently used if the shard is full.
     fn vacate(&mut self) -> u32 {
         if self.len() < self.capacity {
-            return self.free.pop().unwrap_or_else(|| {
-                let index = self.entries.len() as u32;
-                self.entries.push(CacheLine::default());
-                self.order.push(Reverse((0, index)));
-                index
-            });
+            if let Some(index) = self.free.pop() {
+                return index;
+            }
+            let index = self.entries.len() as u32;
+            self.entries.push(CacheLine::default());
+            // No use has the time 0, so the next eviction looks up the real time.
+            self.order.push(Reverse((0, index)));
+            return index;
         }
+
         // Times only grow. So if the heap's oldest time is up to date, its entry is the oldest of all.
         loop {
             #[expect(clippy::expect_used, reason = "every entry is in the heap")]
             let mut oldest = self.order.peek_mut().expect("a full shard has entries");
             let Reverse((time, index)) = &mut *oldest;
             let used = self.entries[*index as usize].0.used;
-            if mem::replace(time, used) == used {
+            if *time == used {
                 return *index;
             }
+            // The heap moves the corrected entry to its place when `oldest` is dropped.
+            *time = used;
         }
     }
 }

@@ -61,7 +61,10 @@ impl LineAddresses {
     #[inline]
     pub fn address(&self, shard: usize, hash: u64) -> *const u8 {
         let (first, mask) = &self.0[shard];
-        first.load(Ordering::Relaxed).wrapping_add((hash as usize & mask.load(Ordering::Relaxed)) * LINE_BYTES)
+        let start = first.load(Ordering::Relaxed);
+        let line = hash as usize & mask.load(Ordering::Relaxed);
+        // During a resize the address and the mask may belong to different arrays, so the sum may be out of bounds.
+        start.wrapping_add(line * LINE_BYTES)
     }
 }
 

@@ -120,7 +120,9 @@ impl LockedDir {
             // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
             DirListing::read(&*disk, path)?;
         }
+
         let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
+        // The recovery moves and removes files, so a directory with links is refused before it.
         check_files(&disk, path)?;
         rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
@@ -175,15 +177,18 @@ impl Directory {
             aside: Mutex::new(AsideState::default()),
             lock,
         };
+
         if !has_format {
             // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
-            labels.drain(..).try_for_each(|label| directory.remove_node(&label))?;
+            for label in labels.drain(..) {
+                directory.remove_node(&label)?;
+            }
         }
         directory.update(FORMAT, |disk| {
             if has_temporary && has_format {
                 disk.remove(FORMAT_TMP)?;
             } else if has_temporary {
-                // The last start may have been killed before it synced their renaming.
+                // The last start may have moved nodes aside, and been killed before it synced that.
                 disk.sync_dir("")?;
             }
             if !has_format {
@@ -193,9 +198,11 @@ impl Directory {
             // would then bring FORMAT.tmp back, and the next start would move the nodes aside.
             disk.sync_dir("")
         })?;
+
         if format.clock != fresh.clock {
             let name = |clock| if clock == ClockKind::Wall { "wall-clock" } else { "virtual" };
-            let (found, asked) = (name(format.clock), name(fresh.clock));
+            let found = name(format.clock);
+            let asked = name(fresh.clock);
             return Err(StorageError::OtherClock { directory: shown(&directory.path), found, asked });
         }
         Ok((directory, labels))
@@ -252,7 +259,10 @@ impl Directory {
     /// Replaces the text of a note, atomically and durably.
     pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         let name = note.name();
-        self.update(name, |disk| write_temporary(disk, name, text).and_then(|()| rename_temporary(disk, name)))
+        self.update(name, |disk| {
+            write_temporary(disk, name, text)?;
+            rename_temporary(disk, name)
+        })
     }
 
     /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
@@ -276,9 +286,11 @@ impl Directory {
 
     /// Fails with E140 if a flag that the user gave differs from the setting that the directory was created with.
     pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
-        let check = |flag, given: Option<u64>, kept| match given.filter(|given| *given != kept) {
-            Some(given) => Err(StorageError::Contradiction { flag, given, kept, directory: shown(&self.path) }),
-            None => Ok(()),
+        let check = |flag, given: Option<u64>, kept| match given {
+            Some(given) if given != kept => {
+                Err(StorageError::Contradiction { flag, given, kept, directory: shown(&self.path) })
+            }
+            _ => Ok(()),
         };
         check("--replicas", copies.map(u64::from), self.format.copies.into())?;
         check("--vnodes", vnodes.map(u64::from), self.format.vnodes.into())
@@ -301,8 +313,13 @@ impl Manifest {
     /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing. Without `has_nodes` it is format 1.
     fn to_text(self, has_nodes: Option<bool>) -> String {
         let version = if has_nodes.is_some() { FORMAT_VERSION } else { 1 };
-        let nodes = has_nodes.map_or("", |has_nodes| if has_nodes { "nodes: some\n" } else { "nodes: none\n" });
-        let (clock, copies, vnodes, uid) = (self.clock.name(), self.copies, self.vnodes, self.cluster_uid);
+        let nodes = match has_nodes {
+            Some(true) => "nodes: some\n",
+            Some(false) => "nodes: none\n",
+            None => "",
+        };
+        let Manifest { clock, copies, vnodes, cluster_uid: uid } = self;
+        let clock = clock.name();
         let text = format!(
             "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n{nodes}"
         );
@@ -319,6 +336,7 @@ impl Manifest {
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
         };
         let has_nodes = field("nodes").map(|nodes| nodes == "some");
+        // Writing it again checks the checksum and every other byte at once.
         (format.to_text(has_nodes) == text).then_some((format, has_nodes))
     }
 }
@@ -337,22 +355,28 @@ impl DirListing {
         let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
         let names = disk.list("").map_err(|error| listing_error(path, &error))?;
         let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN);
+
         let mut listing = DirListing::default();
         for name in &names {
+            let is_undo_file = is_rewriting && name.starts_with(rewrite::OLD);
+            if name == LOCK || is_note(name) || is_undo_file || name.starts_with(aside::PREFIX) {
+                continue;
+            }
             match (name.as_str(), name.strip_suffix('/')) {
-                _ if name == LOCK || is_note(name) || is_rewriting && name.starts_with(rewrite::OLD) => {}
-                _ if name.starts_with(aside::PREFIX) => {}
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
                 (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
                 _ => return Err(foreign(name)),
             }
         }
+
         // FORMAT may appear meanwhile, if another process is creating the directory. Then locking fails next.
         let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
         if listing.labels.is_empty() || listing.has_format || listing.has_temporary && is_incomplete() {
             return Ok(listing);
         }
+
+        // The directory is refused either way. A segment shows that it is a data directory that has lost its FORMAT.
         for label in &listing.labels {
             if !LogFiles::list(disk, label)?.segments.is_empty() {
                 return Err(StorageError::NoFormat { directory: shown(path) });
@@ -378,6 +402,7 @@ fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
             names.push(format!("{dir}/{name}"));
         }
     }
+
     for name in names.iter().filter(|name| !name.ends_with('/')) {
         // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
         if if_found(disk.is_plain(name)).map_err(|error| unreadable(name, error))? == Some(false) {
@@ -410,14 +435,20 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     fs::create_dir_all(path)?;
+    // The parent of a relative path with one part is empty, which cannot be opened.
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
 }
 
 fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), StorageError> {
-    let (text, file) = (read_text(disk, name, MAX_FORMAT_BYTES)?, name.to_owned());
+    let text = read_text(disk, name, MAX_FORMAT_BYTES)?;
+    let file = name.to_owned();
     let mut lines = text.lines();
-    match (lines.next(), lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok())) {
+    let title = lines.next();
+    let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
+
+    // The version is judged first, because a newer FORMAT would not parse and would look damaged.
+    match (title, version) {
         (Some(TITLE), Some(found)) if found > FORMAT_VERSION => {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
         }
@@ -429,7 +460,8 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), 
 /// Reads at most `limit` bytes of a file.
 fn read_text(disk: &dyn Disk, name: &str, limit: u64) -> Result<String, StorageError> {
     let bytes = disk.open(name).and_then(|file| file.read(0, file.size()?.min(limit)));
-    Ok(String::from_utf8_lossy(&bytes.map_err(|error| StorageError::reading(name, 0, &error))?).into_owned())
+    let bytes = bytes.map_err(|error| StorageError::reading(name, 0, &error))?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Writes and syncs `<name>.tmp`, replacing an old one.

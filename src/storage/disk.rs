@@ -61,14 +61,20 @@ pub trait DiskFile: Send + Sync + std::fmt::Debug {
 
     /// Reads `length` bytes from `offset` into a new vector.
     fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        let mut bytes = vec![0; usize::try_from(length).map_err(|_| io::ErrorKind::OutOfMemory)?];
-        self.read_at(offset, &mut bytes).map(|()| bytes)
+        let length = usize::try_from(length).map_err(|_| io::ErrorKind::OutOfMemory)?;
+        let mut bytes = vec![0; length];
+        self.read_at(offset, &mut bytes)?;
+        Ok(bytes)
     }
 }
 
 /// Turns a `NotFound` error into `None`.
 pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    result.map(Some).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Returns `true` if `name` lies inside `dir`, at any depth.

@@ -148,6 +148,7 @@ impl LogRecovery {
         if self.lacks_end {
             return Some(format!("note: {label}: its newest segment is missing. {kept}; {rest}."));
         }
+
         let TornTail { bytes, after, is_one_record } = self.torn?;
         let what = if is_one_record { "last record" } else { "end" };
         Some(format!("note: {label}: dropped an incomplete {what} ({bytes} bytes after seq {after}). {kept}."))
@@ -200,8 +201,11 @@ impl Log {
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<(Log, LogRecovery), StorageError> {
         let (closed, end, report) = recovery::recover(&*disk, &identity, options.recover_prefix, replay)?;
-        let (segment, last_sequence) = (end.segment.clone(), end.last_sequence);
+        let segment = end.segment.clone();
+        let last_sequence = end.last_sequence;
         let all = closed.into_iter().chain([segment.clone()]).map(|segment| (segment.ordinal, segment)).collect();
+
+        // Recovery has synced all that it kept, so the log starts out written and synced to its end.
         let log = Log {
             disk,
             identity,
@@ -227,14 +231,17 @@ impl Log {
         if self.written.load(Ordering::Acquire) < LogPosition::from(at).0 {
             self.write()?;
         }
+
         // A merge may rename the file between the lookup of its name and its opening. A second attempt finds the new name.
         let (Segment { name, seed, .. }, file) =
             self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
+
         let bytes = file.read(at.offset.into(), at.length.min(record::MAX_RECORD_BYTES as u32).into());
         let bytes = bytes.map_err(|error| StorageError::reading(&name, at.offset, &error))?;
         match record::decode(&bytes, seed) {
             Ok((record, length)) if length == bytes.len() => Ok(record),
-            other => Err(StorageError::damaged(&name, at.offset, other.err().unwrap_or(RecordError::Length))),
+            Ok(_) => Err(StorageError::damaged(&name, at.offset, RecordError::Length)),
+            Err(error) => Err(StorageError::damaged(&name, at.offset, error)),
         }
     }
 
@@ -261,9 +268,13 @@ impl Log {
     /// Returns all segments, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let written = self.written.load(Ordering::Acquire);
+        let written_segment = (written >> 32) as u32;
+        let written_offset = written as u32;
+
         let all = &lock(&self.segments).all;
         let info = |(index, &Segment { ordinal, bytes, .. }): (usize, &Segment)| {
-            let bytes = if written >> 32 == u64::from(ordinal) { written as u32 } else { bytes };
+            // Writes do not update the map, so its length of the open segment is out of date.
+            let bytes = if ordinal == written_segment { written_offset } else { bytes };
             SegmentInfo { segment: ordinal, bytes, closed: index + 1 < all.len() }
         };
         all.values().enumerate().map(info).collect()
@@ -285,6 +296,7 @@ impl Log {
         if let Some(file) = segments.file(ordinal) {
             return Ok((segment, file));
         }
+
         // Opening a file must not block the readers of other files.
         drop(segments);
         let file = segment.open(&*self.disk)?;
@@ -298,7 +310,10 @@ impl Log {
 
     /// Returns an error if the log has failed.
     pub(super) fn check(&self) -> Result<(), StorageError> {
-        self.failure().map_or(Ok(()), Err)
+        match self.failure() {
+            Some(failure) => Err(failure),
+            None => Ok(()),
+        }
     }
 
     /// Stops the log for good. The first failure is the one that is kept and returned.

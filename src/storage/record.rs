@@ -104,8 +104,10 @@ pub fn seed(uid: u64, first_sequence: u64) -> u64 {
 pub fn encoded_len(body: &RecordBody) -> usize {
     let body_bytes = match body {
         RecordBody::Version { key, entry } => {
-            let (expires, value) = (entry.expires.map_or(0, |_| 8), entry.value.as_deref().unwrap_or_default());
-            VERSION_BYTES + 1 + expires + 2 + key.bytes().len() + value.len()
+            let expiry_bytes = if entry.expires.is_some() { 8 } else { 0 };
+            let value = entry.value.as_deref().unwrap_or_default();
+            // The flags take one byte, and the key's length takes two.
+            VERSION_BYTES + 1 + expiry_bytes + 2 + key.bytes().len() + value.len()
         }
         RecordBody::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
         RecordBody::Floor { .. } | RecordBody::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
@@ -119,11 +121,16 @@ pub fn encoded_len(body: &RecordBody) -> usize {
 
 /// Appends a record to `buffer`, and allocates nothing else. The caller checks it against [`MAX_RECORD_BYTES`].
 pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch: Epoch, body: &RecordBody) {
-    let (start, length) = (buffer.len(), encoded_len(body));
+    let start = buffer.len();
+    let length = encoded_len(body);
     buffer.reserve(length);
+
+    // The checksum covers all that follows, so `seal` fills it in last.
     buffer.put_u64_le(0);
     buffer.put_u32_le(length as u32);
-    [sequence, synced, epoch.0].into_iter().for_each(|number| buffer.put_u64_le(number));
+    buffer.put_u64_le(sequence);
+    buffer.put_u64_le(synced);
+    buffer.put_u64_le(epoch.0);
     buffer.push(body.kind());
     body.encode(buffer);
     seal(&mut buffer[start..], seed);
@@ -143,10 +150,10 @@ pub(super) fn verify(bytes: &[u8], seed: u64) -> Result<(), RecordError> {
 
 /// Decodes the record at the start of `bytes`. Returns it with its length.
 pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
-    let header @ RecordHeader { sequence, synced, epoch, kind, .. } = RecordHeader::read(bytes)?;
+    let header = RecordHeader::read(bytes)?;
     let length = header.verify(bytes, seed)?;
-    let body = RecordBody::decode(kind, &bytes[FRAME_BYTES..length])?;
-    Ok((Record { sequence, synced, epoch, body }, length))
+    let body = RecordBody::decode(header.kind, &bytes[FRAME_BYTES..length])?;
+    Ok((Record { sequence: header.sequence, synced: header.synced, epoch: header.epoch, body }, length))
 }
 
 /// The fields of a record before its body. They cannot be trusted before [`RecordHeader::verify`].
@@ -164,9 +171,13 @@ impl RecordHeader {
     /// Reads the header at the start of `bytes`.
     pub fn read(bytes: &[u8]) -> Result<RecordHeader, RecordError> {
         let mut bytes = bytes.get(..FRAME_BYTES).ok_or(RecordError::CutOff)?;
-        let (checksum, length) = (bytes.get_u64_le(), bytes.get_u32_le() as usize);
-        let (sequence, synced, epoch) = (bytes.get_u64_le(), bytes.get_u64_le(), Epoch(bytes.get_u64_le()));
-        Ok(RecordHeader { checksum, length, sequence, synced, epoch, kind: bytes.get_u8() })
+        let checksum = bytes.get_u64_le();
+        let length = bytes.get_u32_le() as usize;
+        let sequence = bytes.get_u64_le();
+        let synced = bytes.get_u64_le();
+        let epoch = Epoch(bytes.get_u64_le());
+        let kind = bytes.get_u8();
+        Ok(RecordHeader { checksum, length, sequence, synced, epoch, kind })
     }
 
     /// Returns the record's length, if a record can have it.
@@ -208,15 +219,22 @@ impl RecordBody {
         match self {
             RecordBody::Version { key, entry: Entry { value, version, expires } } => {
                 put_version(buffer, *version);
-                buffer.push((u8::from(value.is_some()) * HAS_VALUE) | (u8::from(expires.is_some()) * EXPIRES));
-                expires.iter().for_each(|expires| buffer.put_u64_le(expires.0));
+                let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
+                let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
+                buffer.push(value_flag | expiry_flag);
+                if let Some(expires) = expires {
+                    buffer.put_u64_le(expires.0);
+                }
                 buffer.put_u16_le(key.bytes().len() as u16);
                 buffer.put_slice(key.bytes());
+                // The value needs no length: it is the rest of the record.
                 buffer.put_slice(value.as_deref().unwrap_or_default());
             }
             RecordBody::Discard { ranges, upto } => {
                 put_version(buffer, *upto);
-                ranges.iter().for_each(|range| put_range(buffer, *range));
+                for range in ranges {
+                    put_range(buffer, *range);
+                }
             }
             RecordBody::Floor { range, version } | RecordBody::Promise { range, version } => {
                 put_range(buffer, *range);
@@ -254,16 +272,17 @@ impl RecordBody {
 }
 
 fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
-    let (version, flags) = (get_version(bytes)?, bytes.try_get_u8()?);
+    let version = get_version(bytes)?;
+    let flags = bytes.try_get_u8()?;
+    if flags & !(EXPIRES | HAS_VALUE) != 0 {
+        return Err(RecordError::RecordBody);
+    }
+
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
     let length = usize::from(bytes.try_get_u16_le()?);
     let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::RecordBody)?;
-    let entry = Entry { value: (flags & HAS_VALUE != 0).then(|| take(bytes).into()), version, expires };
-    if flags & !(EXPIRES | HAS_VALUE) == 0 {
-        Ok(RecordBody::Version { key, entry })
-    } else {
-        Err(RecordError::RecordBody)
-    }
+    let value = if flags & HAS_VALUE == 0 { None } else { Some(take(bytes).into()) };
+    Ok(RecordBody::Version { key, entry: Entry { value, version, expires } })
 }
 
 /// Writes the 16 bytes of a version. Digests hash the same bytes.
@@ -275,7 +294,9 @@ pub(super) fn put_version(buffer: &mut impl BufMut, version: Version) {
 
 fn get_version(bytes: &mut &[u8]) -> Result<Version, TryGetError> {
     let time = Time(bytes.try_get_u64_le()?);
-    Ok(Version { time, coordinator: NodeId(bytes.try_get_u32_le()?), counter: bytes.try_get_u32_le()? })
+    let coordinator = NodeId(bytes.try_get_u32_le()?);
+    let counter = bytes.try_get_u32_le()?;
+    Ok(Version { time, coordinator, counter })
 }
 
 fn put_range(buffer: &mut Vec<u8>, range: TokenRange) {
@@ -324,7 +345,9 @@ impl SegmentHeader {
         let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto } = *self;
         let fields = [FORMAT_VERSION.into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
         let mut bytes = MAGIC.to_vec();
-        fields.into_iter().for_each(|field| bytes.put_u64_le(field));
+        for field in fields {
+            bytes.put_u64_le(field);
+        }
         bytes.put_u64_le(header_checksum(&bytes));
         std::array::from_fn(|index| bytes[index])
     }
@@ -332,13 +355,17 @@ impl SegmentHeader {
     /// Decodes the header at the start of a file.
     pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
         let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
+            // A file that ends within the magic bytes is a segment that was cut off.
             return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::Foreign });
         };
+
+        // The version is judged before the length and the checksum, which a newer format may have changed.
         match rest.try_get_u32_le() {
             Ok(version) if version > FORMAT_VERSION => return Err(HeaderError::Newer(version)),
             Ok(_) if bytes.len() >= HEADER_BYTES => rest.advance(size_of::<u32>()),
             _ => return Err(HeaderError::Damaged),
         }
+
         let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
         let merged_upto = Some(upto).filter(|upto| *upto != 0);
         let is_valid = checksum == header_checksum(bytes)

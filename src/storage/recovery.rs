@@ -43,28 +43,42 @@ pub(super) fn recover(
     let files = prepare_directory(disk, directory)?;
     let LogScan { mut segments, superseded, epoch, mut report, damage } =
         LogScan::run(disk, identity, &files.segments, replay)?;
+
     // With a loss marker, an interrupted `--recover prefix` has set the newest segments aside.
     report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
-    let missing = || StorageError::MissingSegment { directory: directory.clone(), after: report.last_sequence };
-    let error = damage.as_ref().map(|damage| damage.error.clone()).or_else(|| report.lacks_end.then(missing));
+    let error = match &damage {
+        Some(damage) => Some(damage.error.clone()),
+        None if report.lacks_end => {
+            Some(StorageError::MissingSegment { directory: directory.clone(), after: report.last_sequence })
+        }
+        None => None,
+    };
     let loss = match error {
         Some(error) if !keep_prefix => return Err(error),
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };
+
+    // The log is accepted. Only from here on may files change.
     remove(disk, &files.temporaries)?;
-    if report.lacks_end && damage.is_none() {
+    if let Some(damage) = &damage {
+        report.set_aside = Some(prefix::set_aside(disk, directory, &files, damage)?);
+    } else if report.lacks_end {
         Log::mark_lost(disk, directory)?;
     }
-    report.set_aside = damage.map(|damage| prefix::set_aside(disk, directory, &files, &damage)).transpose()?;
+
     // The names must be durable before anything is removed or truncated because of them: the last crash may have come
     // between the rename of a merged segment and the sync of the directory.
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
-    let truncated = |last: &Segment| truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error));
-    let file = segments.last().map(truncated).transpose()?;
+
+    let last_file = match segments.last() {
+        Some(last) => Some(truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?),
+        None => None,
+    };
     // A merged segment takes no appends.
-    let (file, segment) = match file.zip(segments.pop_if(|last| last.header.merged_upto.is_none())) {
+    let open_segment = segments.pop_if(|last| last.header.merged_upto.is_none());
+    let (file, segment) = match last_file.zip(open_segment) {
         Some(last) => last,
         None => {
             let header = SegmentHeader::after(identity.uid, report.last_sequence, epoch);
@@ -73,11 +87,13 @@ pub(super) fn recover(
         }
     };
     let mut end = WrittenEnd { segment, file, last_sequence: report.last_sequence };
+
     match mark_newest(disk, directory, end.segment.header.first_sequence, &files.newest) {
         // A node must start on a full disk. The marker stays behind, as it may after a crash.
         Err(StorageError::DiskFull { .. }) if loss.is_none() => {}
         marked => marked?,
     }
+
     if let Some(loss) = loss {
         // The marker of a segment that is gone must not outlive the loss marker.
         disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
@@ -94,7 +110,10 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, Stora
     let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
     created.map_err(|error| StorageError::writing(directory, &error))?;
     let files = LogFiles::list(disk, directory)?;
-    files.unexpected.first().cloned().map_or(Ok(files), |file| Err(StorageError::Foreign { file }))
+    if let Some(file) = files.unexpected.first() {
+        return Err(StorageError::Foreign { file: file.clone() });
+    }
+    Ok(files)
 }
 
 /// Truncates a segment's file to its good part, and syncs it.
@@ -103,11 +122,16 @@ fn truncate(disk: &dyn Disk, segment: &Segment) -> io::Result<Arc<dyn DiskFile>>
     if file.size()? > u64::from(segment.bytes) {
         file.truncate(u64::from(segment.bytes))?;
     }
-    file.sync().map(|()| file)
+    // Also if nothing was cut: after a kill, the last records may have reached only the operating system.
+    file.sync()?;
+    Ok(file)
 }
 
 fn remove(disk: &dyn Disk, names: &[String]) -> Result<(), StorageError> {
-    names.iter().try_for_each(|name| disk.remove(name).map_err(|error| StorageError::writing(name, &error)))
+    for name in names {
+        disk.remove(name).map_err(|error| StorageError::writing(name, &error))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

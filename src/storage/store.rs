@@ -175,16 +175,20 @@ impl Store {
     ) -> StoreResult<PutResult> {
         let mut shard = self.shard_in(epoch, key)?;
         let old = shard.get(key);
+        // A droppable entry counts as missing, because other replicas may have dropped it already.
         let current = old.filter(|slot| !shard.is_droppable(key, slot));
         if let Some(slot) = current
             && !self.supersedes(key, entry, slot)?
         {
             return Ok(PutResult::Superseded { held: slot.version, staged: self.staged(slot.at) });
         }
+
         let bound = bound(&shard, current.is_some());
         if entry.version <= bound {
             return Err(StoreRefusal::BelowFloor(bound));
         }
+
+        // The append comes first, so that its failure leaves the cache and the table as they were.
         let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         let cached = old.map_or(CacheIndex::NONE, |slot| self.update_cache(key, entry, slot));
         shard.insert(key, Slot::new(entry, at, cached));
@@ -198,16 +202,21 @@ impl Store {
         let mut shard = self.shard_in(epoch, key)?;
         shard.reads += 1;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
-        let value = slot.filter(|slot| !slot.tombstone).map(|slot| self.value(&mut shard, key, slot)).transpose()?;
-        if value.is_none() {
-            self.cache.count_miss(key);
-        }
+        let value = match slot {
+            Some(slot) if !slot.tombstone => Some(self.value(&mut shard, key, slot)?),
+            _ => {
+                // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
+                self.cache.count_miss(key);
+                None
+            }
+        };
         Ok(Lookup { found: slot.map(|slot| slot.entry(value)), staged, floor })
     }
 
     /// Returns the newest version of `key`, without I/O.
     pub fn version(&self, epoch: Epoch, key: &Key) -> StoreResult<Lookup<Option<Version>>> {
-        Ok(self.lookup(&*self.shard_in(epoch, key)?, key, |slot| slot.map(|slot| slot.version)))
+        let shard = self.shard_in(epoch, key)?;
+        Ok(self.lookup(&shard, key, |slot| slot.map(|slot| slot.version)))
     }
 
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
@@ -221,7 +230,8 @@ impl Store {
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         let Some(slot) = shard.current(key) else { return Ok(None) };
-        Ok(Some(slot.entry(if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) })))
+        let value = if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) };
+        Ok(Some(slot.entry(value)))
     }
 
     /// Returns the cached value of `key`, without marking it as used or counting a read. For checkers.
@@ -240,9 +250,15 @@ impl Store {
     /// Prefetches the cache entry of `key`, and returns its index. It waits for the lines of the first step.
     #[inline]
     pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
-        let slot = if self.cache.capacity() == 0 { None } else { self.table.lock(key.token()).get(key) };
-        let index = slot.map(|slot| slot.cached).filter(|index| *index != CacheIndex::NONE);
-        index.inspect(|index| self.cache.prefetch_entry(key, *index)).unwrap_or(CacheIndex::NONE)
+        if self.cache.capacity() == 0 {
+            return CacheIndex::NONE;
+        }
+        let slot = self.table.lock(key.token()).get(key);
+        let index = slot.map_or(CacheIndex::NONE, |slot| slot.cached);
+        if index != CacheIndex::NONE {
+            self.cache.prefetch_entry(key, index);
+        }
+        index
     }
 
     /// Prefetches the value at the `index` that [`Store::prefetch_cached`] returned. It waits for the second step.
@@ -285,7 +301,11 @@ impl Store {
 
     /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
     pub fn maintain_by_timer(&self, now: Time, is_due: bool) -> Result<(), StorageError> {
-        if is_due { self.log.end_interval() } else { self.log.check() }?;
+        if is_due {
+            self.log.end_interval()?;
+        } else {
+            self.log.check()?;
+        }
         self.merge_step(now)
     }
 
@@ -301,9 +321,12 @@ impl Store {
 
     /// Returns a consistent snapshot of counters and sizes. It locks all shards at once.
     pub fn stats(&self) -> StoreStats {
-        let (shards, cache) = (self.table.lock_each().collect::<Vec<_>>(), self.cache.stats());
-        let (hits, misses, log_bytes) = (cache.hits, cache.misses, self.log.bytes());
-        let mut stats = StoreStats { hits, misses, log_bytes, ..StoreStats::default() };
+        // A read is counted in its shard and in the cache under the shard's lock. With all locks held, the sums agree.
+        let shards: Vec<_> = self.table.lock_each().collect();
+        let cache = self.cache.stats();
+        let log_bytes = self.log.bytes();
+
+        let mut stats = StoreStats { hits: cache.hits, misses: cache.misses, log_bytes, ..StoreStats::default() };
         for shard in &shards {
             stats.reads += shard.reads;
             stats.keys += shard.keys();
@@ -320,7 +343,9 @@ impl Store {
 
     /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is locked.
     fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
-        let (shard, own) = (self.table.lock(key.token()), self.epoch());
+        let shard = self.table.lock(key.token());
+        // Read after locking. Before that, the epoch could still be raised between this check and the request's effect.
+        let own = self.epoch();
         if own == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
     }
 
@@ -337,11 +362,16 @@ impl Store {
         if entry.version != slot.version {
             return Ok(entry.version > slot.version);
         }
-        let value = if slot.tombstone || entry.value.is_none() {
+
+        let value = if slot.tombstone {
+            None
+        } else if entry.value.is_none() {
             // Against a tombstone it only matters that there is a value.
-            (!slot.tombstone).then(Value::default)
+            Some(Value::default())
+        } else if let Some(cached) = self.cache.peek(key, slot.version, slot.cached) {
+            Some(cached)
         } else {
-            Some(self.cache.peek(key, slot.version, slot.cached).map_or_else(|| self.read_value(key, slot.at), Ok)?)
+            Some(self.read_value(key, slot.at)?)
         };
         Ok(entry.supersedes(&slot.entry(value)))
     }
@@ -352,7 +382,8 @@ impl Store {
             return Ok(value);
         }
         let value = self.read_value(key, slot.at)?;
-        shard.set_cached(key, self.cache.put(key, slot.version, value.clone()));
+        let index = self.cache.put(key, slot.version, value.clone());
+        shard.set_cached(key, index);
         Ok(value)
     }
 

@@ -106,8 +106,9 @@ impl Table {
     /// Prefetches the lock and the bucket that a lookup of `token` will read.
     #[inline]
     pub fn prefetch(&self, token: Token) {
-        self.shards[self.index(token)].prefetch();
-        self.buckets.prefetch(self.index(token), token.0);
+        let index = self.index(token);
+        self.shards[index].prefetch();
+        self.buckets.prefetch(index, token.0);
     }
 
     /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.
@@ -115,13 +116,19 @@ impl Table {
     /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
     pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
         let mut page = Vec::new();
-        for index in self.index(after.map_or(Token(0), Key::token))..self.shards.len() {
-            let ranges @ [_, ..] = self.overlapping(index, ranges, |range| *range) else { continue };
+        let first_shard = self.index(after.map_or(Token(0), Key::token));
+        for index in first_shard..self.shards.len() {
+            let ranges = self.overlapping(index, ranges, |range| *range);
+            if ranges.is_empty() {
+                continue;
+            }
+
             let mut shard = self.lock_shard(index);
             shard.slots.sort();
             let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
             let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
             for (key, slot) in found.filter(|(key, slot)| !shard.is_droppable(key, slot)) {
+                // Only an entry beyond the limit shows that more follow.
                 if page.len() == limit {
                     return (page, true);
                 }
@@ -138,7 +145,13 @@ impl Table {
 
     /// Returns the number of entries, and the sum of `count` over all shards.
     pub fn len_and(&self, count: impl Fn(&Shard) -> u64) -> (u64, u64) {
-        self.lock_each().fold((0, 0), |(len, sum), shard| (len + shard.len() as u64, sum + count(&shard)))
+        let mut len = 0;
+        let mut sum = 0;
+        for shard in self.lock_each() {
+            len += shard.len() as u64;
+            sum += count(&shard);
+        }
+        (len, sum)
     }
 
     /// Returns the number of shards.
@@ -148,6 +161,7 @@ impl Table {
 
     /// Returns the index of the shard of `token`.
     pub fn index(&self, token: Token) -> usize {
+        // With one shard the shift is by 64 bits, which `>>` does not allow.
         token.0.unbounded_shr(64 - self.shards.len().ilog2()) as usize
     }
 
@@ -231,10 +245,11 @@ impl Shard {
     /// Returns `true` if the entry is at or below its floor, and dead by the floor's time.
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Most values never expire, and need no look at the floors.
-        slot.is_dead(Time::NEVER) && {
-            let floor = self.floor(key.token());
-            slot.version <= floor && slot.is_dead(floor.time)
+        if !slot.is_dead(Time::NEVER) {
+            return false;
         }
+        let floor = self.floor(key.token());
+        slot.version <= floor && slot.is_dead(floor.time)
     }
 
     /// Inserts or replaces the slot of `key`.
@@ -250,7 +265,9 @@ impl Shard {
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Slot> {
-        self.slots.remove(key).inspect(|slot| self.count(key, *slot, u64::wrapping_sub))
+        let slot = self.slots.remove(key)?;
+        self.count(key, slot, u64::wrapping_sub);
+        Some(slot)
     }
 
     /// Records that a merge moved the record of `key`, unless the key has a newer record by now.
@@ -270,6 +287,7 @@ impl Shard {
         for (key, _) in &discarded {
             self.remove(key);
         }
+
         // No entry is left that these changes could make droppable, so the counts stay right.
         if upto == Version::MAX {
             self.floors.forget(range);
@@ -315,9 +333,13 @@ impl Shard {
     pub fn raise_floor(&mut self, range: TokenRange, floor: Version) {
         // The floor decides which entries are droppable, so those that can be are counted again.
         let affected = self.collect(range, |slot| slot.is_dead(Time::NEVER));
-        affected.iter().for_each(|(key, slot)| self.count(key, *slot, u64::wrapping_sub));
+        for (key, slot) in &affected {
+            self.count(key, *slot, u64::wrapping_sub);
+        }
         self.floors.raise(range, floor);
-        affected.iter().for_each(|(key, slot)| self.count(key, *slot, u64::wrapping_add));
+        for (key, slot) in &affected {
+            self.count(key, *slot, u64::wrapping_add);
+        }
     }
 
     /// Returns copies of the entries in `range` that `select` accepts, in no order.

@@ -24,7 +24,11 @@ impl Directory {
     pub fn remove_node(&self, label: &str) -> Result<(), StorageError> {
         // After the recovery, the caller has run this node itself and has seen it leave.
         let is_recovered = lock(&self.aside).is_recovered;
-        if is_recovered { Log::remove(&*self.disk, label) } else { self.vacate(label).map(drop) }
+        if is_recovered {
+            return Log::remove(&*self.disk, label);
+        }
+        self.vacate(label)?;
+        Ok(())
     }
 
     /// Moves aside a directory that belongs to no member, with a note. Returns `true` if there was one.
@@ -60,14 +64,18 @@ impl Directory {
 
     fn move_with_note(&self, label: &str, why: &str) -> Result<bool, StorageError> {
         // The disk resolves the name, because some file systems ignore case.
-        if if_found(self.disk.list(label)).map_err(|error| StorageError::reading(label, 0, &error))?.is_none() {
+        let listing = if_found(self.disk.list(label)).map_err(|error| StorageError::reading(label, 0, &error))?;
+        if listing.is_none() {
             return Ok(false);
         }
+
         let has = |name: &str| self.disk.contains(name).map_err(|error| StorageError::reading(label, 0, &error));
         // An undo repeats the session on a copy of the files. The first run has kept the original.
         if has(rewrite::BEGUN)? && has(&format!("{}/", aside_name(label, 1)))? {
-            return Log::remove(&*self.disk, label).map(|()| true);
+            Log::remove(&*self.disk, label)?;
+            return Ok(true);
         }
+
         let place = self.move_aside(label)?;
         let note =
             format!("note: the directory {label} {why}, and was moved to {place}. Delete it if you do not need it.");
@@ -81,6 +89,7 @@ impl Directory {
         // Some file systems ignore case.
         let is_free = |name: &String| !names.iter().any(|taken| taken.trim_end_matches('/').eq_ignore_ascii_case(name));
         let aside = (1..).map(|number| aside_name(label, number)).find(is_free).unwrap_or_default();
+
         self.update(&aside, |disk| {
             disk.sync_dir(label)?;
             disk.rename(label, &aside)?;

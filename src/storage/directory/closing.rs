@@ -42,6 +42,7 @@ impl ClosedLogs {
     ///
     /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
     pub fn check(&self, label: &str, found: LogState, is_recovering: bool) -> Result<(), StorageError> {
+        // An older topology cannot be checked: the note has only the last one of each log.
         let explains = |closed: &LogState| closed.epoch > found.epoch || closed.topology == found.topology;
         let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
         let has_grown = self.0.get(label).is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
@@ -58,28 +59,23 @@ impl Directory {
     /// It does nothing if some node's directory is not among them, because that log may hold anything. A failure is no
     /// error: without the note, the next opening only checks less.
     pub fn note_closed(&self, logs: &BTreeMap<String, LogState>) {
-        let listing = DirListing::read(&*self.disk, &self.path);
-        if !logs.is_empty() && listing.is_ok_and(|listing| listing.labels.iter().all(|label| logs.contains_key(label)))
-        {
-            let line = |(label, log): (&String, &LogState)| {
-                format!("{label} {} {} {}\n", log.epoch.0, log.sequence, log.topology)
-            };
-            let lines: String = logs.iter().map(line).collect();
-            let _ = self.write_note(Note::Closed, &format!("{}\n{lines}", checksum(&lines)));
+        let Ok(listing) = DirListing::read(&*self.disk, &self.path) else { return };
+        let has_all_logs = listing.labels.iter().all(|label| logs.contains_key(label));
+        if logs.is_empty() || !has_all_logs {
+            return;
         }
+
+        let line =
+            |(label, log): (&String, &LogState)| format!("{label} {} {} {}\n", log.epoch.0, log.sequence, log.topology);
+        let lines: String = logs.iter().map(line).collect();
+        let _ = self.write_note(Note::Closed, &format!("{}\n{lines}", checksum(&lines)));
     }
 
     /// Reads what [`Directory::note_closed`] has written. A damaged note counts as none: it would accuse a sound log.
     pub fn closed_logs(&self) -> Result<ClosedLogs, StorageError> {
-        let parse = |line: &str| {
-            let (label, numbers) = line.split_once(' ')?;
-            let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
-            let [epoch, sequence, topology] = numbers[..] else { return None };
-            Some((label.to_owned(), LogState { epoch: Epoch(epoch), sequence, topology }))
-        };
         let text = self.read_note(Note::Closed)?;
         let intact = text.split_once('\n').filter(|(first, lines)| *first == checksum(lines));
-        let logs = intact.and_then(|(_, lines)| lines.lines().map(parse).collect());
+        let logs = intact.and_then(|(_, lines)| lines.lines().map(parse_line).collect());
         Ok(ClosedLogs(logs.unwrap_or_default()))
     }
 
@@ -94,6 +90,14 @@ impl Directory {
             Ok(())
         })
     }
+}
+
+/// Parses the line of one log in the note. Returns the node's label and the log's state.
+fn parse_line(line: &str) -> Option<(String, LogState)> {
+    let (label, numbers) = line.split_once(' ')?;
+    let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+    let [epoch, sequence, topology] = numbers[..] else { return None };
+    Some((label.to_owned(), LogState { epoch: Epoch(epoch), sequence, topology }))
 }
 
 /// Returns the first line of the note.

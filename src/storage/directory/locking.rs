@@ -30,6 +30,7 @@ impl DirLock {
             let pid = read_text(disk, LOCK, MAX_PID_BYTES).ok().and_then(|text| text.trim().parse().ok());
             StorageError::InUse { directory: shown(path), pid }
         };
+
         let mut lock = DirLock { locked: Vec::new(), owner: OwnerProcess::current() };
         if let Some(root) = disk.open_root().map_err(failed)? {
             match root.try_lock() {
@@ -39,6 +40,7 @@ impl DirLock {
                 Err(TryLockError::Error(_)) => {}
             }
         }
+
         // Through a link, the id would overwrite another file. LOCK holds nothing of value, so it is replaced.
         if if_found(disk.is_plain(LOCK)).map_err(failed)? == Some(false) {
             disk.remove(LOCK).map_err(failed)?;
@@ -49,8 +51,10 @@ impl DirLock {
             Err(TryLockError::WouldBlock) => return Err(in_use()),
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
+
         let pid = format!("{}\n", std::process::id());
         let written = file.set_len(0).and_then(|()| file.write_all(pid.as_bytes()));
+        // Pushed before the error is returned, so that dropping `lock` unlocks the file explicitly.
         lock.locked.push(file);
         written.map_err(failed)?;
         Ok(lock)

@@ -37,6 +37,8 @@ pub fn begin(disk: &dyn Disk) -> io::Result<()> {
     for name in files(disk)? {
         disk.rename(&name, &format!("{OLD}/{}", name.replace('/', SEPARATOR)))?;
     }
+
+    // All moves must be durable before the marker: with it, `recover` removes every file that is still in place.
     disk.sync_dir(OLD)?;
     sync_dirs(disk)?;
     disk.create(BEGUN)?;
@@ -45,7 +47,10 @@ pub fn begin(disk: &dyn Disk) -> io::Result<()> {
 
 /// Keeps the files that were written since [`begin`], durably. After an error [`recover`] may find either state.
 pub fn commit(disk: &dyn Disk) -> io::Result<()> {
-    files(disk)?.iter().try_for_each(|name| disk.open(name)?.sync())?;
+    // The new files must be durable before the marker is renamed: then `recover` removes the old ones.
+    for name in files(disk)? {
+        disk.open(&name)?.sync()?;
+    }
     sync_dirs(disk)?;
     disk.rename(BEGUN, DONE)?;
     recover(disk)
@@ -56,19 +61,25 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     if !is_unfinished(disk)? {
         return Ok(());
     }
+
     // The marker that decides here must be durable: a power loss must not bring the other one back.
     disk.sync_dir("")?;
     let is_done = disk.contains(DONE)?;
+
     if disk.contains(BEGUN)? {
         if !has_old_format(disk)? {
             // The present files may be the only ones.
             return Err(io::Error::other(format!("{BEGUN} exists, but the old files in {OLD} are missing")));
         }
-        files(disk)?.iter().try_for_each(|name| disk.remove(name))?;
+        for name in files(disk)? {
+            disk.remove(&name)?;
+        }
         sync_dirs(disk)?;
+        // The marker goes before any old file comes back, or a repeated recovery could remove that file as a new one.
         disk.remove(BEGUN)?;
         disk.sync_dir("")?;
     }
+
     if !is_done {
         // The moves into `_UNDO/` must be durable before the moves back.
         disk.sync_dir(OLD)?;
@@ -79,14 +90,22 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
         }
         sync_dirs(disk)?;
     }
+
     disk.remove_dir_all(OLD)?;
     disk.sync_dir("")?;
-    if is_done { disk.remove(DONE).and_then(|()| disk.sync_dir("")) } else { Ok(()) }
+    // This marker goes last. Without it, a repeated recovery would move the old files back over the new ones.
+    if is_done {
+        disk.remove(DONE)?;
+        disk.sync_dir("")?;
+    }
+    Ok(())
 }
 
 /// Creates the node directory that the file `name` lies in, durably.
 pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
-    name.split_once('/').map_or(Ok(()), |(node, _)| disk.create_dir(node).and_then(|()| disk.sync_dir("")))
+    let Some((node, _)) = name.split_once('/') else { return Ok(()) };
+    disk.create_dir(node)?;
+    disk.sync_dir("")
 }
 
 pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
@@ -102,7 +121,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
 pub(super) fn original_name(old: &str) -> Option<String> {
     match old.split_once(SEPARATOR) {
         Some((node, file)) => {
-            (check_label(node).is_ok() && FileName::parse(file).is_some()).then(|| format!("{node}/{file}"))
+            let is_log_file = check_label(node).is_ok() && FileName::parse(file).is_some();
+            is_log_file.then(|| format!("{node}/{file}"))
         }
         None => is_cluster_file(old).then(|| old.to_owned()),
     }

@@ -85,8 +85,12 @@ impl FaultyDisk {
     /// Ends all faults of space, reads and syncs. Data that was lost stays lost.
     pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
-        (state.room, state.sync, state.read) = Default::default();
-        state.files.values().for_each(|synced| lock(synced).is_lying = false);
+        state.room = None;
+        state.sync = SyncFault::None;
+        state.read = (0, ReadFault::None);
+        for synced in state.files.values() {
+            lock(synced).is_lying = false;
+        }
     }
 
     /// Schedules a crash during the step of this number, counted from 0. Every call after it fails.
@@ -114,7 +118,9 @@ impl FaultyDisk {
         self.lose_unsynced(|file, synced, unsynced| {
             let mut tail = file.read(synced, random() % (unsynced + 1))?;
             let intact = random() % (tail.len() as u64 + 1);
-            tail[intact as usize..].iter_mut().for_each(|byte| *byte ^= random() as u8);
+            for byte in &mut tail[intact as usize..] {
+                *byte ^= random() as u8;
+            }
             Ok(tail)
         })
     }
@@ -125,8 +131,13 @@ impl FaultyDisk {
     /// Stops at the first file that fails, and returns its name with the error.
     pub fn sync_inner(&self) -> Result<(), (String, io::Error)> {
         let names: Vec<String> = lock(&self.state).files.keys().cloned().collect();
-        let sync = |name: String| self.inner.open(&name).and_then(|file| file.sync()).map_err(|error| (name, error));
-        names.into_iter().try_for_each(sync)
+        for name in names {
+            let synced = self.inner.open(&name).and_then(|file| file.sync());
+            if let Err(error) = synced {
+                return Err((name, error));
+            }
+        }
+        Ok(())
     }
 
     /// Returns a copy of the files in `dir` as a power loss would leave them now. It triggers no fault.
@@ -135,7 +146,8 @@ impl FaultyDisk {
         for name in self.inner.list(dir)?.into_iter().filter(|name| !name.ends_with('/')) {
             let name = format!("{dir}/{name}");
             let file = self.inner.open(&name)?;
-            image.plant(&name, &file.read(0, self.synced(&name)?.min(file.size()?))?);
+            let durable = self.synced(&name)?.min(file.size()?);
+            image.plant(&name, &file.read(0, durable)?);
         }
         Ok(image)
     }
@@ -143,14 +155,20 @@ impl FaultyDisk {
     /// Returns the number of a file's bytes that are certain to survive a power loss.
     pub fn synced(&self, name: &str) -> io::Result<u64> {
         let synced = lock(&self.state).files.get(name).map(|synced| lock(synced).bytes);
-        synced.map_or_else(|| self.inner.open(name)?.size(), Ok)
+        match synced {
+            Some(bytes) => Ok(bytes),
+            // The wrapper has not opened this file, so all its bytes count as synced.
+            None => self.inner.open(name)?.size(),
+        }
     }
 
     /// Replaces the unsynced bytes of each file by `tail(file, synced length, unsynced length)`.
     fn lose_unsynced(&self, mut tail: impl FnMut(&dyn DiskFile, u64, u64) -> io::Result<Vec<u8>>) -> io::Result<u64> {
         let mut total = 0;
+        // Taking the whole state also ends all faults.
         for (name, synced) in std::mem::take(&mut *lock(&self.state)).files {
-            let (file, synced) = (self.inner.open(&name)?, lock(&synced).bytes);
+            let file = self.inner.open(&name)?;
+            let synced = lock(&synced).bytes;
             let unsynced = file.size()?.saturating_sub(synced);
             if unsynced > 0 {
                 total += unsynced;
@@ -165,6 +183,7 @@ impl FaultyDisk {
 
     fn wrap(&self, name: &str, inner: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
         let new = SyncState { bytes: inner.size()?, is_lying: false };
+        // A known file keeps its state. Otherwise opening it again would make its unsynced bytes durable.
         let synced =
             lock(&self.state).files.entry(name.to_owned()).or_insert_with(|| Arc::new(Mutex::new(new))).clone();
         Ok(Arc::new(FaultyFile { inner, synced, state: Arc::clone(&self.state) }))
@@ -196,18 +215,27 @@ impl Disk for FaultyDisk {
             let files = &mut lock(&self.state).files;
             let moved = files.remove(from);
             files.retain(|name, _| name != to && !is_inside(name, from));
-            files.extend(moved.map(|synced| (to.to_owned(), synced)));
+            if let Some(synced) = moved {
+                files.insert(to.to_owned(), synced);
+            }
             Ok(())
         })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        step(&self.state, || self.inner.remove(name).map(|()| drop(lock(&self.state).files.remove(name))))
+        step(&self.state, || {
+            self.inner.remove(name)?;
+            lock(&self.state).files.remove(name);
+            Ok(())
+        })
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        let forget = |()| lock(&self.state).files.retain(|name, _| !is_inside(name, dir));
-        step(&self.state, || self.inner.remove_dir_all(dir).map(forget))
+        step(&self.state, || {
+            self.inner.remove_dir_all(dir)?;
+            lock(&self.state).files.retain(|name, _| !is_inside(name, dir));
+            Ok(())
+        })
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
@@ -238,7 +266,10 @@ impl FaultState {
     /// Counts a step. Returns its effect if the machine crashes during it.
     fn next_step(&mut self) -> io::Result<Option<CrashEffect>> {
         self.check_alive()?;
-        let effect = self.crash.filter(|(step, _)| *step == self.steps).map(|(_, effect)| effect);
+        let effect = match self.crash {
+            Some((step, effect)) if step == self.steps => Some(effect),
+            _ => None,
+        };
         self.steps += 1;
         self.has_crashed = effect.is_some();
         Ok(effect)
@@ -253,7 +284,8 @@ impl FaultState {
             Some(CrashEffect::Whole) => Ok((length, Err(crash()))),
             None => {
                 self.room = self.room.map(|room| room - fits as u64);
-                Ok((fits, if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }))
+                let result = if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) };
+                Ok((fits, result))
             }
         }
     }
@@ -280,7 +312,10 @@ fn step<T>(state: &Mutex<FaultState>, perform: impl FnOnce() -> io::Result<T>) -
     let effect = lock(state).next_step()?;
     match effect {
         None => perform(),
-        Some(CrashEffect::Whole) => perform().and(Err(crash())),
+        Some(CrashEffect::Whole) => {
+            perform()?;
+            Err(crash())
+        }
         Some(CrashEffect::Nothing | CrashEffect::Half) => Err(crash()),
     }
 }
@@ -308,26 +343,32 @@ impl DiskFile for FaultyFile {
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let (length, result) = lock(&self.state).next_append(bytes.len())?;
-        self.inner.append(&bytes[..length]).and(result)
+        self.inner.append(&bytes[..length])?;
+        result
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let (fault, half) = (lock(&self.state).next_read()?, buffer.len() / 2);
+        let fault = lock(&self.state).next_read()?;
         match fault {
             ReadFault::None => self.inner.read_at(offset, buffer),
             ReadFault::Error => Err(io::Error::other("injected read failure")),
             ReadFault::Short => {
-                self.inner.read_at(offset, &mut buffer[..half]).and(Err(ErrorKind::UnexpectedEof.into()))
+                let half = buffer.len() / 2;
+                self.inner.read_at(offset, &mut buffer[..half])?;
+                Err(ErrorKind::UnexpectedEof.into())
             }
         }
     }
 
     fn sync(&self) -> io::Result<()> {
         step(&self.state, || {
+            // Taken before the sync, which promises nothing about bytes that are appended meanwhile.
             let size = self.inner.size()?;
             let result = lock(&self.state).next_sync();
             let mut synced = lock(&self.synced);
-            synced.is_lying |= result.is_err();
+            if result.is_err() {
+                synced.is_lying = true;
+            }
             if !synced.is_lying {
                 self.inner.sync()?;
                 synced.bytes = size;

@@ -33,6 +33,7 @@ impl MemoryDisk {
             DirChange::Create(inode) => Some(inode),
             _ => None,
         });
+
         // All references to one file get the same copy. `original` keeps the files alive, so no address is reused.
         let mut copies = BTreeMap::new();
         for file in entries.chain(pending).flatten() {
@@ -61,7 +62,12 @@ impl MemoryDisk {
     pub fn after_power_loss_choosing(&self, choose: &mut dyn FnMut() -> bool) -> MemoryDisk {
         let tree = lock(&self.0);
         let mut entries = tree.durable.clone();
-        tree.pending.iter().filter(|_| choose()).for_each(|(name, change)| entries.apply(name, change));
+        for (name, change) in &tree.pending {
+            if choose() {
+                entries.apply(name, change);
+            }
+        }
+
         let image = MemoryDisk::new();
         // A directory sorts before its entries, so this drops everything below a directory that was lost.
         for (name, inode) in &entries.0 {
@@ -118,7 +124,9 @@ impl Disk for MemoryDisk {
         tree.visible.check_dir(dir)?;
         let mut names = Vec::new();
         for (name, inode) in tree.visible.0.iter().filter(|(name, _)| parent(name) == dir) {
-            names.push(name[dir.len()..].trim_start_matches('/').to_owned() + if inode.is_none() { "/" } else { "" });
+            let last_part = name[dir.len()..].trim_start_matches('/').to_owned();
+            let is_dir = inode.is_none();
+            names.push(if is_dir { last_part + "/" } else { last_part });
         }
         names.sort_unstable();
         Ok(names)
@@ -147,9 +155,9 @@ impl Disk for MemoryDisk {
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let DirTree { visible, durable, pending } = &mut *lock(&self.0);
         visible.check_dir(dir)?;
-        pending
-            .extract_if(.., |(name, _)| parent(name) == dir)
-            .for_each(|(name, change)| durable.apply(&name, &change));
+        for (name, change) in pending.extract_if(.., |(name, _)| parent(name) == dir) {
+            durable.apply(&name, &change);
+        }
         Ok(())
     }
 }
@@ -194,16 +202,22 @@ impl DirEntries {
 
     /// Applies a change. A rename has no effect if a power loss has taken its source.
     fn apply(&mut self, name: &str, change: &DirChange) {
-        let inode = match change {
-            DirChange::Create(inode) => Some(inode.clone()),
-            DirChange::RenameFrom(from) => {
-                let inside: Vec<_> = self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
-                self.0.extend(inside.into_iter().map(|(old, inode)| (format!("{name}{}", &old[from.len()..]), inode)));
-                self.0.remove(from)
+        match change {
+            DirChange::Create(inode) => {
+                self.0.insert(name.to_owned(), inode.clone());
             }
-            DirChange::Remove => return self.0.retain(|other, _| other != name && !is_inside(other, name)),
-        };
-        self.0.extend(inode.map(|inode| (name.to_owned(), inode)));
+            DirChange::RenameFrom(from) => {
+                // Entries are kept by their full names, so those inside a directory are renamed with it.
+                let inside: Vec<_> = self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
+                for (old, inode) in inside {
+                    self.0.insert(format!("{name}{}", &old[from.len()..]), inode);
+                }
+                if let Some(inode) = self.0.remove(from) {
+                    self.0.insert(name.to_owned(), inode);
+                }
+            }
+            DirChange::Remove => self.0.retain(|other, _| other != name && !is_inside(other, name)),
+        }
     }
 }
 
@@ -259,6 +273,7 @@ impl DiskFile for Mutex<FileContent> {
         let mut content = lock(self);
         let size = usize::try_from(size).map_err(|_| ErrorKind::InvalidInput)?;
         if size < content.synced {
+            // The truncation is not durable before the next sync, so the bytes are kept for a power loss.
             content.cut = content.durable().split_off(size);
             content.synced = size;
         }

@@ -41,9 +41,13 @@ impl FileName {
     pub fn parse(name: &str) -> Option<FileName> {
         let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let Some((digits, suffix)) = name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits)) else {
-            let marker = LossMarker::ALL.into_iter().find(|loss| loss.name() == name);
-            return marker.map(FileName::Marker).or((name == REMOVED).then_some(FileName::Removed));
+            if name == REMOVED {
+                return Some(FileName::Removed);
+            }
+            return LossMarker::ALL.into_iter().find(|loss| loss.name() == name).map(FileName::Marker);
         };
+
+        // Sequence numbers begin at 1.
         let first = digits.parse().ok().filter(|first| *first > 0)?;
         match suffix {
             ".wal" => Some(FileName::Segment(first)),
@@ -75,12 +79,16 @@ pub fn newest_name(directory: &str, first: u64) -> String {
 /// has no marker, because a log without any segment is missed anyway.
 pub fn mark_newest(disk: &dyn Disk, directory: &str, first: u64, earlier: &[u64]) -> Result<(), StorageError> {
     let name = newest_name(directory, first);
-    let mark = || {
+    let mark = || -> io::Result<()> {
         if first > 1 && !earlier.contains(&first) {
             disk.create(&name)?;
         }
-        let mut outdated = earlier.iter().filter(|other| **other != first);
-        outdated.try_for_each(|other| if_found(disk.remove(&newest_name(directory, *other))).map(drop))
+        for &other in earlier {
+            if other != first {
+                if_found(disk.remove(&newest_name(directory, other)))?;
+            }
+        }
+        Ok(())
     };
     mark().map_err(|error| StorageError::writing(&name, &error))
 }
@@ -172,10 +180,11 @@ fn remove(disk: &dyn Disk, directory: &str) -> io::Result<()> {
         }
         // Also if the marker was there: the last attempt may have been killed before this line.
         disk.sync_dir(directory)?;
-        names
-            .iter()
-            .filter(|name| *name != REMOVED)
-            .try_for_each(|name| disk.remove(&format!("{directory}/{name}")))?;
+
+        for name in names.iter().filter(|name| *name != REMOVED) {
+            disk.remove(&format!("{directory}/{name}"))?;
+        }
+        // The marker may go only when no power loss can bring a part of the log back.
         disk.sync_dir(directory)?;
         disk.remove_dir_all(directory)?;
     }

@@ -6,6 +6,8 @@
 //! The caller updates its table before the rename, while inputs and output can both be read. It must not run two
 //! merges of one log at a time.
 
+use std::io;
+
 use super::reader::SegmentReader;
 use super::segments::Segment;
 use super::{GENERATION_BITS, Location, Log, files};
@@ -42,6 +44,7 @@ impl Log {
     pub fn start_merge(&self, ordinals: &[u32]) -> Result<MergeWriter, StorageError> {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to merge") };
+
         // A closed segment has a successor, whose header gives its last sequence number.
         let mut inputs: Vec<Segment> =
             lock(&self.segments).all.range(first..).take(ordinals.len() + 1).map(|(_, input)| input.clone()).collect();
@@ -56,7 +59,9 @@ impl Log {
         // The file exists if this process has abandoned a merge of the same segment.
         let file = if_found(self.disk.remove(&output.name)).and_then(|_| self.disk.create(&output.name));
         let file = file.map_err(|error| StorageError::writing(&output.name, &error))?;
-        let (disk, buffer) = (Arc::clone(&self.disk), header.encode().to_vec());
+
+        let disk = Arc::clone(&self.disk);
+        let buffer = header.encode().to_vec();
         Ok(MergeWriter { disk, inputs, reader: None, output, file, buffer, moved: Vec::new() })
     }
 
@@ -74,19 +79,34 @@ impl Log {
         self.check()?;
         merge.flush()?;
         let MergeWriter { inputs, output, file, moved, .. } = merge;
+        // The rename replaces the first input, so the output must be durable before it.
         file.sync().map_err(|error| StorageError::writing(&output.name, &error))?;
+
+        // Readers must find the output before they learn any location in it.
         lock(&self.segments).insert(&output, &file);
-        moved.into_iter().for_each(|(from, to)| relocate(from, to));
-        let (directory, name) = (&self.identity.directory, &inputs[0].name);
-        let replaced = self.disk.rename(&output.name, name).and_then(|()| {
-            lock(&self.segments).all.insert(output.ordinal, Segment { name: Arc::clone(name), ..output });
-            inputs.iter().for_each(|input| lock(&self.segments).remove(input.ordinal));
-            // If the removals reached the disk without the rename, the records of those inputs would be lost.
-            self.disk.sync_dir(directory)?;
-            inputs[1..].iter().try_for_each(|input| self.disk.remove(&input.name))?;
-            self.disk.sync_dir(directory)
-        });
-        replaced.map_err(|error| self.stop(name, &error))
+        for (from, to) in moved {
+            relocate(from, to);
+        }
+
+        self.replace_inputs(&inputs, output).map_err(|error| self.stop(&inputs[0].name, &error))
+    }
+
+    /// Renames the synced `output` over the first of its `inputs`, and removes the others, durably.
+    fn replace_inputs(&self, inputs: &[Segment], output: Segment) -> io::Result<()> {
+        let directory = &self.identity.directory;
+        let name = &inputs[0].name;
+        self.disk.rename(&output.name, name)?;
+        lock(&self.segments).all.insert(output.ordinal, Segment { name: Arc::clone(name), ..output });
+        for input in inputs {
+            lock(&self.segments).remove(input.ordinal);
+        }
+
+        // If the removals reached the disk without the rename, the records of those inputs would be lost.
+        self.disk.sync_dir(directory)?;
+        for input in &inputs[1..] {
+            self.disk.remove(&input.name)?;
+        }
+        self.disk.sync_dir(directory)
     }
 }
 
@@ -104,8 +124,10 @@ impl MergeWriter {
                 other.insert(SegmentReader::open(&*self.disk, input.clone())?)
             }
         };
+
         let start = self.buffer.len();
         reader.copy(at, &mut self.buffer)?;
+        // Each segment has its own seed, so a record from a later input needs a new checksum.
         record::seal(&mut self.buffer[start..], self.output.seed);
         self.moved.push((at, self.output.allocate(at.length)));
         if self.buffer.len() >= FLUSH_BYTES { self.flush() } else { Ok(()) }

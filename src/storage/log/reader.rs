@@ -38,18 +38,22 @@ impl SegmentReader {
 
     /// Reads the next item. The reader does not move past invalid bytes.
     pub fn next(&mut self) -> Result<ScanItem, StorageError> {
-        let (segment, seed, offset) = (self.segment.ordinal, self.segment.seed, self.offset);
+        let seed = self.segment.seed;
+        let offset = self.offset;
         if offset >= self.segment.bytes {
             return Ok(ScanItem::End);
         }
+
+        // An error in the header is ignored here, because `decode` finds it again and reports it.
         let header = RecordHeader::read(self.bytes(offset, FRAME_BYTES, SCAN_BYTES)?);
         let length = header.and_then(|header| header.checked_length()).unwrap_or(FRAME_BYTES);
         let (record, length) = match record::decode(self.bytes(offset, length, SCAN_BYTES)?, seed) {
             Ok((record, length)) => (record, length as u32),
             Err(error) => return Ok(ScanItem::Invalid(error)),
         };
+
         self.offset += length;
-        Ok(ScanItem::Record(Location { segment, offset, length }, record))
+        Ok(ScanItem::Record(Location { segment: self.segment.ordinal, offset, length }, record))
     }
 
     /// Reads everything from the reader's offset to the end of the segment.
@@ -62,21 +66,26 @@ impl SegmentReader {
     pub fn copy(&mut self, at: Location, output: &mut Vec<u8>) -> Result<(), StorageError> {
         let seed = self.segment.seed;
         let bytes = self.bytes(at.offset, at.length as usize, COPY_BYTES)?;
-        let verified = record::verify(bytes, seed).map(|()| output.extend_from_slice(bytes));
-        verified.map_err(|error| StorageError::damaged(&self.segment.name, at.offset, error))
+        if let Err(error) = record::verify(bytes, seed) {
+            return Err(StorageError::damaged(&self.segment.name, at.offset, error));
+        }
+        output.extend_from_slice(bytes);
+        Ok(())
     }
 
     /// Returns `length` bytes from `offset`, or fewer at the end of the segment. A refill reads `read_ahead` or more.
     fn bytes(&mut self, offset: u32, length: usize, read_ahead: usize) -> Result<&[u8], StorageError> {
         let remaining = self.segment.bytes.saturating_sub(offset) as usize;
         let length = length.min(remaining);
+
         // For an offset before the buffer this wraps, so nothing of the buffer is kept.
         let mut start = (offset.wrapping_sub(self.buffer_offset) as usize).min(self.buffer.len());
         let buffered = self.buffer.len() - start;
         if buffered < length {
             self.buffer.copy_within(start.., 0);
             self.buffer.resize(length.max(read_ahead).min(remaining), 0);
-            (self.buffer_offset, start) = (offset, 0);
+            self.buffer_offset = offset;
+            start = 0;
             let read = self.file.read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..]);
             read.map_err(|error| StorageError::reading(&self.segment.name, offset, &error))?;
         }

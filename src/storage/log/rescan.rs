@@ -20,17 +20,21 @@ impl Log {
     pub fn scan(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         let directory = &self.identity.directory;
         let LogFiles { segments: mut unread, unexpected, .. } = LogFiles::list(&*self.disk, directory)?;
-        match unexpected.into_iter().next() {
-            Some(file) if file == files::removal_name(directory) => {
+        if let Some(file) = unexpected.into_iter().next() {
+            if file == files::removal_name(directory) {
                 return Err(StorageError::damaged(&file, 0, "it marks the log as removed"));
             }
-            Some(file) => return Err(StorageError::Foreign { file }),
-            None => {}
+            return Err(StorageError::Foreign { file });
         }
+
         for info in self.segments() {
             let Segment { name, header, .. } = self.segment(info.segment)?;
             let damaged = |offset, why: &str| StorageError::damaged(&name, offset, why);
-            unread.remove(unread.binary_search(&header.first_sequence).map_err(|_| damaged(0, "the file is missing"))?);
+            let Ok(index) = unread.binary_search(&header.first_sequence) else {
+                return Err(damaged(0, "the file is missing"));
+            };
+            unread.remove(index);
+
             let found = Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
             if found.header != header {
                 return Err(damaged(0, "the header is corrupt"));
@@ -39,6 +43,7 @@ impl Log {
                 let why = format!("it has {} bytes, expected {}", found.bytes, info.bytes);
                 return Err(damaged(found.bytes.min(info.bytes), &why));
             }
+
             let mut reader = SegmentReader::open(&*self.disk, found)?;
             loop {
                 match reader.next()? {
@@ -48,8 +53,12 @@ impl Log {
                 }
             }
         }
-        let unknown = unread.first().map(|first| files::segment_name(directory, *first));
-        unknown.map_or(Ok(()), |name| Err(StorageError::damaged(&name, 0, "the log has no such segment")))
+
+        if let Some(&first) = unread.first() {
+            let name = files::segment_name(directory, first);
+            return Err(StorageError::damaged(&name, 0, "the log has no such segment"));
+        }
+        Ok(())
     }
 }
 
@@ -71,21 +80,29 @@ impl LogFollower {
         let mut segments: Vec<Segment> = Vec::new();
         for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
             // A crash can leave the inputs of a merge beside its output.
-            if segments.last().and_then(|last| last.header.merged_upto) < Some(first) {
-                let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
-                segments.push(segment);
+            let merged_upto = segments.last().and_then(|last| last.header.merged_upto);
+            if merged_upto.is_some_and(|upto| first <= upto) {
+                continue;
             }
+            let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
+            segments.push(segment);
         }
+
+        // The old offsets are valid only if the log has done nothing but grow. A merge moves records.
         let known = std::mem::take(&mut self.read);
         let continues = (1..=segments.len()).contains(&known.len())
             && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
+
         for (index, segment) in segments.into_iter().enumerate() {
             let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
-            reader.offset = known.get(index).filter(|_| continues).map_or(reader.offset, |old| old.bytes);
+            if continues && let Some(old) = known.get(index) {
+                reader.offset = old.bytes;
+            }
             while let Ok(ScanItem::Record(_, record)) = reader.next() {
                 visit(record);
             }
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
+            // Going on with the next segment would leave a gap in the records.
             if reader.offset < reader.segment.bytes {
                 break;
             }

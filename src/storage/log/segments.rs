@@ -45,6 +45,7 @@ impl Segment {
             Ok((size, opened.read(0, size.min(HEADER_BYTES as u64))?))
         });
         let (size, bytes) = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
+
         let why = match (SegmentHeader::decode(&bytes), u32::try_from(size)) {
             (Err(HeaderError::Foreign), _) => return Err(StorageError::Foreign { file }),
             (Err(HeaderError::Newer(found)), _) => {
@@ -128,7 +129,8 @@ impl SegmentMap {
     pub fn keep_open(&mut self, ordinal: u32, file: &Arc<dyn DiskFile>) {
         if self.all.contains_key(&ordinal) && self.file(ordinal).is_none() {
             self.files.push((ordinal, Arc::clone(file)));
-            self.files.drain(..self.files.len().saturating_sub(MAX_OPEN_FILES));
+            let excess = self.files.len().saturating_sub(MAX_OPEN_FILES);
+            self.files.drain(..excess);
         }
     }
 }

@@ -57,14 +57,18 @@ impl Log {
         if len > MAX_RECORD_BYTES {
             return Err(StorageError::RecordTooLarge { len, max: MAX_RECORD_BYTES });
         }
+
         let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
         let fits = segment.bytes.saturating_add(len as u32) <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
-        if segment.bytes > HEADER_BYTES as u32 && (*is_full || !fits) {
+        // An empty segment takes any record. Its successor would begin at the same number, and so have the same name.
+        let has_records = segment.bytes > HEADER_BYTES as u32;
+        if has_records && (*is_full || !fits) {
             let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
             *segment = Segment::new(&self.identity.directory, segment.ordinal + (1 << GENERATION_BITS), header);
             *is_full = false;
             batch.rolls.push((batch.bytes.len(), segment.clone()));
         }
+
         *last_sequence += 1;
         record::encode(&mut batch.bytes, segment.seed, *last_sequence, self.synced_sequence(), epoch, body);
         Ok(segment.allocate(len as u32))
@@ -91,12 +95,17 @@ impl Log {
 
     /// Like [`Log::commit`], but returns `None` instead of waiting for another writer.
     pub fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
-        let is_staged = self.committed() < position;
-        let committed = if is_staged { self.commit_as(&mut *try_lock(&self.writer)?, position) } else { Ok(()) };
-        Some(committed.and_then(|()| self.check()))
+        if self.committed() < position {
+            let mut writer = try_lock(&self.writer)?;
+            if let Err(error) = self.commit_as(&mut writer, position) {
+                return Some(Err(error));
+            }
+        }
+        Some(self.check())
     }
 
     pub(super) fn commit_as(&self, writer: &mut LogWriter, position: LogPosition) -> Result<(), StorageError> {
+        // The previous holder of the writer may have committed this position along with its own.
         if self.committed() >= position {
             return Ok(());
         }
@@ -124,6 +133,7 @@ impl Log {
     /// Runs the sync of the policy `interval` if it is due at `now`. It is due at once if the clock went backwards.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         let last = self.last_sync.load(Ordering::Acquire);
+        // Of several threads that find the sync due, only the one that wins the exchange runs it.
         let is_due = self.options.sync == SyncPolicy::Interval
             && !(last..last.saturating_add(SYNC_INTERVAL.0)).contains(&now.0)
             && self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire).is_ok();
@@ -135,6 +145,7 @@ impl Log {
         if self.options.sync != SyncPolicy::Interval {
             return self.check();
         }
+        // A copy of the end, so that the writer is not locked during the sync.
         let end = lock(&self.writer).end.clone();
         self.sync_upto(&end)
     }
@@ -144,21 +155,27 @@ impl Log {
     }
 
     fn committed(&self) -> LogPosition {
-        LogPosition(if self.syncs_on_commit() { &self.synced } else { &self.written }.load(Ordering::Acquire))
+        let position = if self.syncs_on_commit() { &self.synced } else { &self.written };
+        LogPosition(position.load(Ordering::Acquire))
     }
 
     fn write_staged(&self, LogWriter { end, spare }: &mut LogWriter) -> Result<(), StorageError> {
         self.check()?;
+
+        // The lock is held only for the swap, so that other threads can stage records during the I/O.
         let mut staging = lock(&self.staging);
         let batch = mem::replace(&mut staging.batch, StagedBatch { bytes: mem::take(spare), rolls: Vec::new() });
-        let (last_sequence, mut start) = (staging.last_sequence, 0);
+        let last_sequence = staging.last_sequence;
         drop(staging);
+
+        let mut start = 0;
         for (roll_at, next) in batch.rolls {
             self.write_bytes(end, &batch.bytes[start..roll_at], next.header.previous_last)?;
             self.roll(end, next)?;
             start = roll_at;
         }
         self.write_bytes(end, &batch.bytes[start..], last_sequence)?;
+
         *spare = batch.bytes;
         spare.clear();
         spare.shrink_to(MAX_SPARE_BYTES);
@@ -170,6 +187,7 @@ impl Log {
         if bytes.is_empty() {
             return Ok(());
         }
+
         if let Err(error) = end.file.append(bytes) {
             let failure = StorageError::writing(&end.segment.name, &error);
             if matches!(failure, StorageError::DiskFull { .. }) {
@@ -178,6 +196,7 @@ impl Log {
             }
             return Err(self.fail(failure));
         }
+
         end.segment.bytes += bytes.len() as u32;
         end.last_sequence = last_sequence;
         self.written.store(end.segment.end().0, Ordering::Release);
@@ -189,17 +208,20 @@ impl Log {
         // Under every policy, because recovery takes a bad record in a closed segment for damage.
         self.sync_upto(end)?;
         lock(&self.segments).all.insert(end.segment.ordinal, end.segment.clone());
+
         end.file = next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
         let closed = mem::replace(&mut end.segment, next).header.first_sequence;
         lock(&self.segments).insert(&end.segment, &end.file);
-        let marked =
-            files::mark_newest(&*self.disk, &self.identity.directory, end.segment.header.first_sequence, &[closed]);
-        marked.map_err(|error| self.fail(error))
+
+        // The marker comes last: if it named a segment that a crash has taken, recovery would refuse the log.
+        let newest = end.segment.header.first_sequence;
+        files::mark_newest(&*self.disk, &self.identity.directory, newest, &[closed]).map_err(|error| self.fail(error))
     }
 
     /// Syncs the log up to `end`. It needs no lock on the writer: earlier segments were synced when they were closed.
     fn sync_upto(&self, end: &WrittenEnd) -> Result<(), StorageError> {
         let _exclusive = lock(&self.syncing);
+        // Checked under the lock: after another thread's sync has failed, a success of this one would prove nothing.
         self.check()?;
         if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
             end.file.sync().map_err(|error| self.stop(&end.segment.name, &error))?;

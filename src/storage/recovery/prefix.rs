@@ -21,12 +21,14 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, log: &LogFiles, damage: &LogD
     let first = log.segments[damage.index];
     let damaged = files::segment_name(directory, first);
     let copy = unused_name(log, &damaged);
+
     let set_aside = || {
         if log.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
         // The marker must be durable before the evidence goes. An earlier attempt may have been killed before this line.
         disk.sync_dir(directory)?;
+
         if damage.has_good_part {
             let temporary = files::temporary_name(directory, first);
             copy_file(disk, &damaged, &temporary)?;
@@ -34,7 +36,9 @@ pub fn set_aside(disk: &dyn Disk, directory: &str, log: &LogFiles, damage: &LogD
             // Without the later segments the damage may look like a torn end, which any recovery would truncate.
             disk.sync_dir(directory)?;
         }
-        for later in log.segments[damage.index + 1..].iter().map(|first| files::segment_name(directory, *first)) {
+
+        for &later_first in &log.segments[damage.index + 1..] {
+            let later = files::segment_name(directory, later_first);
             disk.rename(&later, &unused_name(log, &later))?;
         }
         if damage.has_good_part { Ok(()) } else { disk.rename(&damaged, &copy) }
@@ -50,12 +54,21 @@ pub fn log_loss(
     epoch: Epoch,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
-    let lost_ballot = (loss == LossMarker::Promises).then_some(RecordBody::Ballot { encoded: Vec::new() });
-    for body in [RecordBody::Recovering { recovering: true }].into_iter().chain(lost_ballot) {
-        let (sequence, synced, mut bytes) = (end.last_sequence + 1, end.last_sequence, Vec::new());
+    let mut bodies = vec![RecordBody::Recovering { recovering: true }];
+    if loss == LossMarker::Promises {
+        // An empty ballot says that the votes are lost.
+        bodies.push(RecordBody::Ballot { encoded: Vec::new() });
+    }
+
+    for body in bodies {
+        let sequence = end.last_sequence + 1;
+        let synced = end.last_sequence;
+        let mut bytes = Vec::new();
         record::encode(&mut bytes, end.segment.seed, sequence, synced, epoch, &body);
         let written = end.file.append(&bytes).and_then(|()| end.file.sync());
         written.map_err(|error| StorageError::writing(&end.segment.name, &error))?;
+
+        // The scan is over, so the caller would otherwise learn of the loss only at the next start.
         replay(end.segment.allocate(bytes.len() as u32), Record { sequence, synced, epoch, body });
         end.last_sequence = sequence;
     }
@@ -65,9 +78,10 @@ pub fn log_loss(
 /// Removes the loss markers, durably. The loss must be in the log by now.
 pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
     for marker in LossMarker::ALL.map(|loss| files::marker_name(directory, loss)) {
-        let removed =
-            if_found(disk.remove(&marker)).and_then(|found| found.map_or(Ok(()), |()| disk.sync_dir(directory)));
-        removed.map_err(|error| StorageError::writing(&marker, &error))?;
+        let failed = |error: io::Error| StorageError::writing(&marker, &error);
+        if if_found(disk.remove(&marker)).map_err(failed)?.is_some() {
+            disk.sync_dir(directory).map_err(failed)?;
+        }
     }
     Ok(())
 }
@@ -80,10 +94,12 @@ fn unused_name(log: &LogFiles, file: &str) -> String {
 
 /// Copies a file and syncs the copy, but not its directory.
 fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
-    let (source, target) = (disk.open(from)?, disk.create(to)?);
+    let source = disk.open(from)?;
+    let target = disk.create(to)?;
     let size = source.size()?;
     for offset in (0..size).step_by(COPY_BYTES) {
-        target.append(&source.read(offset, (size - offset).min(COPY_BYTES as u64))?)?;
+        let length = (size - offset).min(COPY_BYTES as u64);
+        target.append(&source.read(offset, length)?)?;
     }
     target.sync()
 }

@@ -41,18 +41,23 @@ impl LogScan {
         // All headers come first, so that a foreign or newer file is refused before any record is judged.
         let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, log::ordinal(index), *first);
         let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
+
         let mut scan = LogScan::default();
         for (index, segment) in segments.into_iter().enumerate() {
+            // A crash can leave the inputs of a merge beside its output, which has all their live records.
             let merged_upto = scan.segments.last().and_then(|last| last.header.merged_upto);
-            if let Some(input) = segment.as_ref().ok().filter(|input| Some(input.header.first_sequence) <= merged_upto)
+            if let Ok(input) = &segment
+                && merged_upto.is_some_and(|upto| input.header.first_sequence <= upto)
             {
                 scan.superseded.push(input.name.to_string());
                 continue;
             }
+
             let segment = segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
             let has_good_part = segment.is_ok();
+            let is_last = index + 1 == firsts.len();
             let damage = match segment {
-                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, index + 1 == firsts.len(), replay)?,
+                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, replay)?,
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
@@ -64,7 +69,8 @@ impl LogScan {
 
     /// Checks that `segment` begins right after the last record.
     fn check_sequence(&self, segment: Segment, directory: &str) -> Result<Segment, StorageError> {
-        let (after, next) = (self.report.last_sequence, segment.header.first_sequence);
+        let after = self.report.last_sequence;
+        let next = segment.header.first_sequence;
         if next == after + 1 {
             Ok(segment)
         } else if next > after {
@@ -84,13 +90,15 @@ impl LogScan {
     ) -> Result<Option<StorageError>, StorageError> {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
+
         let (good_bytes, error) = loop {
             // A merged segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
             let expected = next..=header.merged_upto.unwrap_or(next);
             match reader.next()? {
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
-                    (self.report.last_sequence, self.epoch) = (record.sequence, record.epoch);
+                    self.report.last_sequence = record.sequence;
+                    self.epoch = record.epoch;
                     self.report.records += 1;
                     replay(at, record);
                 }
@@ -99,14 +107,19 @@ impl LogScan {
                 ScanItem::End => break (reader.segment.bytes, None),
             }
         };
+
         let why = match error {
             None => None,
             // No crash produces a whole record that is out of sequence or makes no sense.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
+            // A closed or merged segment was synced as a whole, so no crash can have torn it.
             Some(error) if !is_last || header.merged_upto.is_some() => Some(error.to_string()),
             Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };
-        let (file, offset) = (reader.segment.name.to_string(), good_bytes.into());
+
+        let file = reader.segment.name.to_string();
+        let offset = u64::from(good_bytes);
+        // The next segment begins after all that a merge covers, even if the merge dropped the last records.
         self.report.last_sequence = header.merged_upto.unwrap_or(self.report.last_sequence);
         self.segments.push(Segment { bytes: good_bytes, ..reader.segment });
         Ok(why.map(|why| match header.merged_upto {
@@ -121,6 +134,7 @@ impl LogScan {
         if let Some(distance) = find_witness(rest, seed, after + 1) {
             return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
         }
+
         // Fewer bytes than a header are the beginning of one record.
         let length = RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
         let is_one_record = length.is_ok_and(|length| rest.len() <= length);

@@ -53,7 +53,9 @@ impl ControlRecords {
         self.count(at, body);
         match body {
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
-                return self.changes += 1;
+                // These apply to ranges, so a newer one of the same kind does not simply supersede them.
+                self.changes += 1;
+                return;
             }
             RecordBody::Clock { time } => self.latest.time = *time,
             RecordBody::Recovering { recovering } => self.latest.recovering = *recovering,
@@ -62,6 +64,7 @@ impl ControlRecords {
             RecordBody::Incarnation { incarnation } => self.latest.incarnation = *incarnation,
             RecordBody::Topology { .. } | RecordBody::Version { .. } => {}
         }
+
         if let Some(old) = self.latest.locations.insert(body.kind(), at) {
             self.uncount(old, body);
             add_bytes(&mut self.superseded, old);
@@ -71,8 +74,11 @@ impl ControlRecords {
     /// Registers that a merge has moved a record.
     pub fn relocate(&mut self, from: Location, to: Location, body: &RecordBody) {
         match self.latest.locations.get_mut(&body.kind()) {
-            // A newer record has superseded it during the merge.
-            Some(latest) if *latest != from => return add_bytes(&mut self.superseded, to),
+            Some(latest) if *latest != from => {
+                // A newer record has superseded it during the merge.
+                add_bytes(&mut self.superseded, to);
+                return;
+            }
             Some(latest) => *latest = to,
             None => {}
         }
@@ -96,9 +102,12 @@ impl ControlRecords {
 
     /// Returns the bytes of hidden entries in a segment: all but control records and the table's `entries`.
     pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
-        let live = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
-        let controls = live.map_or(0, |index| self.usage.0[index].1.bytes()) + of_segment(&self.superseded, info);
-        u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + of_segment(entries, info).bytes() + controls)
+        let found = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
+        let live_controls = found.map_or(0, |index| self.usage.0[index].1.bytes());
+        let controls = live_controls + of_segment(&self.superseded, info);
+        let live_entries = of_segment(entries, info).bytes();
+        // The table and the control records count staged records too, which the segment's length does not include.
+        u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + live_entries + controls)
     }
 
     /// Returns the locations of the live records in these segments, in log order.
@@ -109,7 +118,8 @@ impl ControlRecords {
 
     /// Registers that an entry of this `time` was discarded, whose record is in `segment`.
     pub fn add_discarded(&mut self, segment: u32, time: Time) {
-        self.discarded.entry(segment).and_modify(|newest| *newest = time.max(*newest)).or_insert(time);
+        let newest = self.discarded.entry(segment).or_insert(time);
+        *newest = time.max(*newest);
     }
 
     /// Returns the newest time of a discarded entry whose record is in these segments.
@@ -125,8 +135,11 @@ impl ControlRecords {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
         self.outdated.retain(|segment, _| !segments.contains(segment));
+        // The output's ordinal may lie inside the range, and `relocate` may have counted bytes for it.
         self.superseded.retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
-        if let Some(output) = output.filter(|_| newest > logged) {
+        if let Some(output) = output
+            && newest > logged
+        {
             self.add_discarded(output, newest);
         }
     }
@@ -144,7 +157,9 @@ impl ControlRecords {
     pub fn uncount(&mut self, at: Location, body: &RecordBody) {
         self.live.remove(&at);
         self.floors_in_force.remove(&at);
-        self.floors -= u64::from(is_floor(body));
+        if is_floor(body) {
+            self.floors -= 1;
+        }
         self.usage.count(at, is_full_discard(body), u64::wrapping_sub);
     }
 }
@@ -201,7 +216,9 @@ impl Store {
 
     /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes nothing. For checkers.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
-        if self.latest(KIND_BALLOT).is_some_and(|at| self.log.is_staged(at)) { Ok(None) } else { self.ballot() }
+        // Reading a staged record would write it first.
+        let is_staged = self.latest(KIND_BALLOT).is_some_and(|at| self.log.is_staged(at));
+        if is_staged { Ok(None) } else { self.ballot() }
     }
 
     /// Returns the file of the last ballot, and the offset at which the record ends. For checkers.
@@ -274,7 +291,9 @@ impl Store {
         epoch: Epoch,
         body: RecordBody,
     ) -> Result<(), StorageError> {
-        self.log.append(epoch, &body).map(|at| control.add(at, &body))
+        let at = self.log.append(epoch, &body)?;
+        control.add(at, &body);
+        Ok(())
     }
 
     /// Appends `body` if it `is_new`. Either way, returns the position to commit.

@@ -105,6 +105,7 @@ impl Store {
         if merging.running.is_none() {
             merging.running = self.start_merge(&mut merging, now)?;
         }
+
         // Taken out, so that an error abandons the merge.
         let Some(mut merge) = merging.running.take() else { return Ok(()) };
         if merge.records.shards_asked < self.table.shards() {
@@ -120,6 +121,7 @@ impl Store {
         let Some(segments) = self.segment_usage(merging) else { return Ok(None) };
         let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
         let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + merging.room / CLUTTER_ROOM;
+
         match choose(&segments, merging.room, is_cluttered) {
             MergeChoice::Merge { run, is_clean_before } => Ok(Some(Merge {
                 writer: self.log.start_merge(&run)?,
@@ -132,7 +134,9 @@ impl Store {
                 // The next record begins a new segment. This clock record is one, in case no other comes.
                 self.log.close_segment();
                 self.log_time(now)?;
-                self.log.write().map(|()| None)
+                // The segment counts as closed only when its successor is written.
+                self.log.write()?;
+                Ok(None)
             }
             MergeChoice::Wait => Ok(None),
         }
@@ -140,16 +144,22 @@ impl Store {
 
     /// Returns the usage of each segment, oldest first, or `None` if little has changed since the last call.
     fn segment_usage(&self, merging: &mut MergeState) -> Option<Vec<SegmentUsage>> {
-        let (segments, changes) = (self.log.segments(), self.control().changes);
+        let segments = self.log.segments();
+        let changes = self.control().changes;
         let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / SEARCHES).max(1));
-        let last = merging.last_search.replace((segments.iter().map(|info| info.segment).collect(), changes, grown));
+        let ordinals = segments.iter().map(|info| info.segment).collect();
+        let last = merging.last_search.replace((ordinals, changes, grown));
         if last == merging.last_search {
             return None;
         }
-        let (entries, mut control) = (self.table.usage(), self.control());
+
+        let entries = self.table.usage();
+        let mut control = self.control();
+        // Only a discard, a floor or a promise can put another one out of force.
         if last.is_none_or(|(_, last_changes, _)| last_changes != changes) {
             control.find_outdated(|body| self.is_in_force(body));
         }
+
         let controls = control.usage();
         let usage = |info: &SegmentInfo| SegmentUsage {
             segment: info.segment,
@@ -180,18 +190,23 @@ impl Store {
             keys += shard.len();
             records.shards_asked += 1;
         }
+
         if records.shards_asked == self.table.shards() {
             records.pending.extend(self.control().live_in(run).map(|at| (at, None)));
+            // Reversed, so that `pop` returns the records in log order.
             records.pending.sort_unstable_by_key(|(at, _)| Reverse(*at));
         }
     }
 
     /// Copies the next records that a replay needs. Returns `true` at the end of the run.
     fn copy_records(&self, Merge { writer, drops_discards, records, .. }: &mut Merge) -> Result<bool, StorageError> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while count < self.merge_records && bytes < STEP_BYTES {
             let Some((at, key)) = records.pending.pop() else { return Ok(true) };
-            (count, bytes) = (count + 1, bytes + at.length);
+            count += 1;
+            bytes += at.length;
+
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
                 None => match self.log.read(at)?.body {
@@ -201,7 +216,10 @@ impl Store {
                             records.dropped_controls.push((at, body));
                             continue;
                         }
-                        *drops_discards &= !is_floor(&body);
+                        // A later discard may limit this floor or promise, so the discards stay from here on.
+                        if is_floor(&body) {
+                            *drops_discards = false;
+                        }
                         MovedRecord::Control(Box::new(body))
                     }
                     body if self.latest(body.kind()) == Some(at) => MovedRecord::Control(Box::new(body)),
@@ -236,28 +254,36 @@ impl Store {
         self.log_time(newest)?;
         // The records that turned the rest into garbage may be only staged.
         self.log.sync()?;
-        let (mut copied, mut output) = (records.copied.into_iter(), None);
+
+        let mut copied = records.copied.into_iter();
+        let mut output = None;
         self.log.finish_merge(writer, &mut |from, to| {
             output = Some(to.segment);
             if let Some((_, MovedRecord::Entry(later))) = copied.as_slice().get(PREFETCH_DISTANCE) {
                 self.table.prefetch(later.token());
             }
+            // The log reports the records in the order in which they were copied, so this finds the next one.
             match copied.find(|(at, _)| *at == from) {
                 Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
                 Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
                 None => debug_assert!(false, "the log moved a record at {from} that was not kept"),
             }
         })?;
+
         for (at, key) in records.dropped_entries {
             let mut shard = self.table.lock(key.token());
+            // The key may have been written again during the merge. That entry must stay.
             if let Some(slot) = shard.get(&key).filter(|slot| slot.at == at) {
                 shard.remove(&key);
                 self.cache.remove(&key, slot.version, slot.cached);
             }
         }
+
         let mut control = self.control();
         control.finish_merge(&run, output, newest);
-        records.dropped_controls.iter().for_each(|(at, body)| control.uncount(*at, body));
+        for (at, body) in &records.dropped_controls {
+            control.uncount(*at, body);
+        }
         Ok(())
     }
 }

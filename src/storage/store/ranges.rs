@@ -52,14 +52,17 @@ impl Store {
 
     /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are left.
     fn read_page(&self, page: Vec<(Key, Slot)>, bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
-        let (mut entries, mut total) = (Vec::with_capacity(page.len()), 0);
+        let mut entries = Vec::with_capacity(page.len());
+        let mut total = 0;
         for (key, slot) in page {
             total += slot.at.length as usize;
             if total > bytes && !entries.is_empty() {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken is left out.
-            entries.extend(self.peek(&key)?.map(|entry| (key, entry)));
+            if let Some(entry) = self.peek(&key)? {
+                entries.push((key, entry));
+            }
         }
         Ok((entries, false))
     }
@@ -69,7 +72,9 @@ impl Store {
     /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
     pub fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
         for (shard, part) in self.table.lock_parts(range) {
-            shard.current_within(part).for_each(|(key, slot)| visit(key, slot.version, !slot.is_dead(now)));
+            for (key, slot) in shard.current_within(part) {
+                visit(key, slot.version, !slot.is_dead(now));
+            }
         }
     }
 
@@ -94,14 +99,19 @@ impl Store {
         if epoch <= self.epoch() {
             return Ok(control.position);
         }
+
+        // With all shards locked, no put that was checked against the old epoch can land after the new one.
         let mut shards: Vec<_> = self.table.lock_each().collect();
         for (ranges, upto) in [(discard, Version::MAX), (&[TokenRange::ALL], cleared_before)] {
             let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
             if parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
                 self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.to_vec(), upto })?;
-                parts().for_each(|(index, part)| self.forget(&mut control, shards[index].discard(part, upto)));
+                for (index, part) in parts() {
+                    self.forget(&mut control, shards[index].discard(part, upto));
+                }
             }
         }
+
         // The topology comes last, because once it is logged the discards are never repeated. Discards without it are
         // harmless: the node does not serve those ranges at the older epoch, or they are being cleared anyway.
         self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
@@ -119,20 +129,29 @@ impl Store {
     /// The floor stays at the key's token for good. Returns `None` if there was no such value.
     pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
         let slot = self.table.lock(key.token()).current(key);
-        let deleted = slot.filter(|slot| !slot.tombstone && slot.version <= floor);
-        deleted.map(|_| self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)).transpose()
+        let is_deleted = slot.is_some_and(|slot| !slot.tombstone && slot.version <= floor);
+        if !is_deleted {
+            return Ok(None);
+        }
+        let position = self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)?;
+        Ok(Some(position))
     }
 
     /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a merge frees its
     /// bytes. Digests do not change. O(keys).
     pub fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
-        let (mut expired, mut freed) = (Vec::new(), 0);
+        // The keys are collected first, because `absorb` locks their shards itself.
+        let mut expired = Vec::new();
+        let mut freed = 0;
         for shard in self.table.lock_each() {
-            for (key, slot) in shard.current_within(TokenRange::ALL).filter(|(_, it)| !it.tombstone && it.is_dead(by)) {
-                expired.push((key.clone(), slot.version));
-                freed += u64::from(slot.at.length);
+            for (key, slot) in shard.current_within(TokenRange::ALL) {
+                if !slot.tombstone && slot.is_dead(by) {
+                    expired.push((key.clone(), slot.version));
+                    freed += u64::from(slot.at.length);
+                }
             }
         }
+
         // A merge leaves the last two segments alone. If much is freed, two new ones begin, so that it need not wait.
         let is_much = freed > self.log.bytes() / 2;
         if is_much {
@@ -151,8 +170,13 @@ impl Store {
     pub fn expiring(&self) -> Vec<(Key, Version, Time)> {
         let mut values = Vec::new();
         for shard in self.table.lock_each() {
-            let all = shard.current_within(TokenRange::ALL).filter(|(_, slot)| !slot.tombstone);
-            values.extend(all.filter_map(|(key, slot)| Some((key.clone(), slot.version, slot.expires?))));
+            for (key, slot) in shard.current_within(TokenRange::ALL) {
+                if !slot.tombstone
+                    && let Some(expires) = slot.expires
+                {
+                    values.push((key.clone(), slot.version, expires));
+                }
+            }
         }
         values
     }
@@ -171,15 +195,18 @@ impl Store {
     fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
-        for parts in parts.chunk_by(|one, other| one.0 == other.0) {
-            let mut shard = self.table.lock_shard(parts[0].0);
+        for shard_parts in parts.chunk_by(|(one, _), (other, _)| one == other) {
+            let (index, _) = shard_parts[0];
+            let mut shard = self.table.lock_shard(index);
             let ranges: Vec<_> =
-                parts.iter().map(|part| part.1).filter(|part| shard.would_discard(*part, upto)).collect();
+                shard_parts.iter().map(|(_, part)| *part).filter(|part| shard.would_discard(*part, upto)).collect();
             if !ranges.is_empty() {
                 // One record for each shard, under its lock. A single record would precede puts that a later shard
                 // still accepts and then discards, and a replay would keep those.
                 self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.clone(), upto })?;
-                ranges.into_iter().for_each(|range| self.forget(&mut control, shard.discard(range, upto)));
+                for range in ranges {
+                    self.forget(&mut control, shard.discard(range, upto));
+                }
             }
         }
         Ok(control.position)
@@ -192,7 +219,9 @@ impl Store {
             if self.any_piece(range, |_, piece| piece.floor < floor) {
                 // Floors do not affect how entries are replayed, so one record serves all shards.
                 self.append(&mut control, epoch, RecordBody::Floor { range, version: floor })?;
-                self.table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, floor));
+                for (mut shard, part) in self.table.lock_parts(range) {
+                    shard.raise_floor(part, floor);
+                }
             }
         }
         Ok(control.position)
@@ -204,7 +233,9 @@ impl Store {
         for &range in ranges {
             if self.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
                 self.append(&mut control, epoch, RecordBody::Promise { range, version: upto })?;
-                self.table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, upto));
+                for (mut shard, part) in self.table.lock_parts(range) {
+                    shard.promised.raise(part, upto);
+                }
             }
         }
         Ok(control.position)
@@ -218,10 +249,16 @@ impl Store {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {
-                let below = shard.within(part).filter(|(_, slot)| slot.version <= floor);
-                let late = below.filter(|(key, slot)| shard.bound(key.token()) < slot.version);
-                refused.extend(late.map(|(key, _)| TokenRange::single(key.token())));
+                for (key, slot) in shard.within(part) {
+                    // Entries at or below this store's own promise stay. Otherwise a repeated call would drop the
+                    // entries that the replica has sent since the first.
+                    if slot.version <= floor && shard.bound(key.token()) < slot.version {
+                        refused.push(TokenRange::single(key.token()));
+                    }
+                }
             }
+
+            // A discard needs ascending, disjoint ranges. The keys came in no order, and may share a token.
             refused.sort_unstable();
             refused.dedup();
             self.discard(epoch, &refused)?;

@@ -43,16 +43,25 @@ impl Store {
         identity: LogIdentity,
         options: StoreOptions,
     ) -> Result<(Store, RecoveredState), StorageError> {
-        let (table, merging) = (Table::new(options.shards), MergeState::new(options.log.segment_bytes));
-        let (mut control, mut state, mut epoch) = (ControlRecords::default(), RecoveredState::default(), Epoch(0));
+        let table = Table::new(options.shards);
+        let merging = MergeState::new(options.log.segment_bytes);
+        let mut control = ControlRecords::default();
+        let mut state = RecoveredState::default();
+        let mut epoch = Epoch(0);
+
         let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
-                RecordBody::Topology { encoded } => (epoch, state.topology) = (record.epoch, Some(encoded)),
+                RecordBody::Topology { encoded } => {
+                    // Only a topology raises the epoch. The discards before it carry the new epoch already.
+                    epoch = record.epoch;
+                    state.topology = Some(encoded);
+                }
                 RecordBody::Ballot { encoded } => state.ballot = Some(encoded),
                 _ => {}
             }
         })?;
+
         let LatestRecords { time: clock, recovering, incarnation, .. } = control.latest;
         let store = Store {
             log,
@@ -77,20 +86,30 @@ fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Reco
         }
         return Some(entry.version);
     }
+
     control.add(at, body);
     match *body {
         RecordBody::Discard { ref ranges, upto } => {
-            let parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
-            let discarded = parts.flat_map(|(mut shard, part)| shard.discard(part, upto));
-            discarded.for_each(|(_, slot)| control.add_discarded(slot.at.segment, slot.version.time));
+            for range in ranges {
+                for (mut shard, part) in table.lock_parts(*range) {
+                    for (_, slot) in shard.discard(part, upto) {
+                        control.add_discarded(slot.at.segment, slot.version.time);
+                    }
+                }
+            }
+            // `Version::MAX` only stands for "all". No write has that version, so it must not count as the newest.
             (upto < Version::MAX).then_some(upto)
         }
         RecordBody::Floor { range, version } => {
-            table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, version));
+            for (mut shard, part) in table.lock_parts(range) {
+                shard.raise_floor(part, version);
+            }
             Some(version)
         }
         RecordBody::Promise { range, version } => {
-            table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, version));
+            for (mut shard, part) in table.lock_parts(range) {
+                shard.promised.raise(part, version);
+            }
             Some(version)
         }
         _ => None,

@@ -39,15 +39,24 @@ pub enum MergeChoice {
 
 /// Chooses the next action. A segment has `room` bytes for records. `is_cluttered` says that too much is droppable.
 pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> MergeChoice {
-    let (closed, open) = segments.split_at(segments.iter().take_while(|usage| usage.closed).count());
-    let chosen = most_garbage(closed, room).or_else(|| oldest_clutter(closed, room).filter(|_| is_cluttered));
+    let closed_count = segments.iter().take_while(|usage| usage.closed).count();
+    let (closed, open) = segments.split_at(closed_count);
+
+    let mut chosen = most_garbage(closed, room);
+    if chosen.is_none() && is_cluttered {
+        chosen = oldest_clutter(closed, room);
+    }
     if let Some((start, end)) = chosen {
         let run = closed[start..=end].iter().map(|usage| usage.segment).collect();
         return MergeChoice::Merge { run, is_clean_before: is_clean(&closed[..start]) };
     }
+
+    // Only closed segments are merged, so garbage in the open one stays until it is closed.
     let live: u64 = segments.iter().map(|usage| usage.kept).sum();
     let is_worth_closing = |open: &SegmentUsage| {
-        is_cluttered && open.droppable > 0 || open.payload > (room / OPEN_PARTS).max(live * OPEN_TIMES_LIVE)
+        let holds_clutter = is_cluttered && open.droppable > 0;
+        let is_wasteful = open.payload > (room / OPEN_PARTS).max(live * OPEN_TIMES_LIVE);
+        holds_clutter || is_wasteful
     };
     if open.iter().any(is_worth_closing) { MergeChoice::Close } else { MergeChoice::Wait }
 }
@@ -66,15 +75,23 @@ fn most_garbage(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let mut best = None;
     for start in 0..settled.len() {
         let is_clean_before = is_clean(&settled[..start]);
-        let (mut payload, mut live) = (0_u64, 0_u64);
+        let mut payload = 0_u64;
+        let mut live = 0_u64;
         for (end, usage) in settled.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
             payload += usage.payload;
             live += usage.kept;
-            live += if is_clean_before { 0 } else { usage.droppable };
-            live += if start == 0 { 0 } else { usage.discards };
+            // Without the droppable entries, a replay could bring back the older values that they hide.
+            if !is_clean_before {
+                live += usage.droppable;
+            }
+            // A discard may still apply to entries in older segments.
+            if start > 0 {
+                live += usage.discards;
+            }
             if live > room || payload > RUN_BYTES {
                 break;
             }
+
             let garbage = payload.saturating_sub(live);
             // At equal garbage, prefer less to copy, then more empty segments, then the older run.
             if garbage > 0 && garbage * 2 >= payload {
@@ -90,13 +107,20 @@ fn most_garbage(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
 /// After its merge it has neither, so this comes to an end too.
 fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let start = closed.iter().position(|usage| usage.hidden + usage.droppable > 0)?;
-    let (mut payload, mut live) = (0, 0);
-    let fit = closed[start..].iter().take(RUN_SEGMENTS).take_while(|usage| {
+
+    // The first segment is in the run even if it does not fit by itself.
+    let mut end = start;
+    let mut payload = 0;
+    let mut live = 0;
+    for (index, usage) in closed.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
         payload += usage.payload;
         live += usage.kept + usage.discards;
-        live <= room && payload <= RUN_BYTES
-    });
-    Some((start, start + fit.count().saturating_sub(1)))
+        if live > room || payload > RUN_BYTES {
+            break;
+        }
+        end = index;
+    }
+    Some((start, end))
 }
 
 /// The longest run. It keeps the search cheap, however long the log is.

@@ -19,13 +19,21 @@ impl Store {
     /// # Errors
     /// The log has failed or cannot be read. Staged records are written first.
     pub fn verify(&self) -> Result<Vec<String>, StorageError> {
-        let (_merging, control) = (lock(&self.merging), self.control());
+        let _merging = lock(&self.merging);
+        let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
+
+        // The table has the staged records already, but the scan sees only written ones.
         self.log.write()?;
         let mut log = NaiveReplay::default();
         self.log.scan(&mut |at, record| log.apply(at, record.epoch, record.body))?;
+
         let mut differences = Vec::new();
-        let report = &mut |sentence| differences.extend((differences.len() < MAX_DIFFERENCES).then_some(sentence));
+        let report = &mut |sentence: String| {
+            if differences.len() < MAX_DIFFERENCES {
+                differences.push(sentence);
+            }
+        };
         let check = StoreCheck { store: self, shards: &shards, log };
         check.entries(report);
         check.floors(report);
@@ -62,22 +70,31 @@ impl NaiveReplay {
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
                 self.range_records.push((at, body.clone()))
             }
-            _ => drop(self.latest.locations.insert(body.kind(), at)),
+            _ => {
+                self.latest.locations.insert(body.kind(), at);
+            }
         }
+
         match body {
             RecordBody::Version { key, entry } => {
                 match self.entries.get(&key) {
-                    Some(old) if old.version > entry.version => return add_bytes(&mut self.hidden, at),
+                    Some(old) if old.version > entry.version => {
+                        add_bytes(&mut self.hidden, at);
+                        return;
+                    }
                     Some(old) if old.version == entry.version => self.ties.push((old.at, at)),
                     _ => {}
                 }
-                let old = self.entries.insert(key, Slot::new(&entry, at, CacheIndex::NONE));
-                old.inspect(|old| add_bytes(&mut self.hidden, old.at));
+                if let Some(old) = self.entries.insert(key, Slot::new(&entry, at, CacheIndex::NONE)) {
+                    add_bytes(&mut self.hidden, old.at);
+                }
             }
             RecordBody::Discard { ranges, upto } => {
                 let is_inside = |key: &Key| ranges.iter().any(|range| range.contains(key.token()));
                 let discarded = self.entries.extract_if(.., |key, slot| slot.version <= upto && is_inside(key));
-                discarded.for_each(|(_, slot)| add_bytes(&mut self.hidden, slot.at));
+                for (_, slot) in discarded {
+                    add_bytes(&mut self.hidden, slot.at);
+                }
                 if upto == Version::MAX {
                     self.floors.extend(ranges.iter().map(|range| (*range, None)));
                     self.promises.extend(ranges.iter().map(|range| (*range, None)));
@@ -110,8 +127,16 @@ impl NaiveReplay {
 
 /// Returns the highest version that `changes` have set at `token` since the last reset.
 fn highest(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
-    let here = changes.iter().filter(|(range, _)| range.contains(token));
-    here.fold(Version::ZERO, |highest, (_, change)| change.map_or(Version::ZERO, |to| highest.max(to)))
+    let mut highest = Version::ZERO;
+    for &(range, change) in changes {
+        if range.contains(token) {
+            highest = match change {
+                Some(version) => highest.max(version),
+                None => Version::ZERO,
+            };
+        }
+    }
+    highest
 }
 
 /// The comparison of a locked store with its log. Each method passes its differences to `report`.
@@ -132,6 +157,7 @@ impl StoreCheck<'_> {
             let name = key.bytes().escape_ascii();
             match table.get(key) {
                 None => report(format!("WAL-3 the table lacks {name} at {}, which the log has", logged.version)),
+                // The log knows nothing of the cache, so the index is left out of the comparison.
                 Some(&slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
                 Some(slot) => {
                     let how =
@@ -140,6 +166,7 @@ impl StoreCheck<'_> {
                 }
             }
         }
+
         for key in table.keys().filter(|key| !self.log.entries.contains_key(key)) {
             report(format!("WAL-3 the table has {}, which the log lacks", key.bytes().escape_ascii()));
         }
@@ -147,7 +174,8 @@ impl StoreCheck<'_> {
 
     fn floors(&self, report: &mut dyn FnMut(String)) {
         for token in self.log.edges() {
-            let (shard, floor) = (&self.shards[self.store.table.index(token)], self.log.floor(token));
+            let shard = &self.shards[self.store.table.index(token)];
+            let floor = self.log.floor(token);
             let bound = floor.max(highest(&self.log.promises, token));
             for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
                 if held != logged {
@@ -158,12 +186,16 @@ impl StoreCheck<'_> {
     }
 
     fn counts(&self, report: &mut dyn FnMut(String)) {
+        // Keys sort by token first, and so do the shards. One pass over the entries serves all shards.
         let mut ahead = self.log.entries.iter().peekable();
         for (index, part) in self.store.table.parts(TokenRange::ALL) {
-            let (mut databases, mut tombstones, mut digest) = (KeyCounts::default(), 0, RangeDigest::default());
+            let mut databases = KeyCounts::default();
+            let mut tombstones = 0;
+            let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
             while let Some((key, slot)) = ahead.next_if(|(key, _)| part.contains(key.token())) {
-                let (floor, bytes) = (self.log.floor(key.token()), usage.entry(slot.at.segment).or_default());
+                let floor = self.log.floor(key.token());
+                let bytes = usage.entry(slot.at.segment).or_default();
                 tombstones += u64::from(slot.tombstone);
                 if slot.is_dead(floor.time) && slot.version <= floor {
                     bytes.droppable += u64::from(slot.at.length);
@@ -175,6 +207,7 @@ impl StoreCheck<'_> {
                 databases.of_mut(key).keys += u64::from(!slot.tombstone);
                 databases.of_mut(key).expiring += u64::from(!slot.tombstone && slot.expires.is_some());
             }
+
             let shard = &self.shards[index];
             let held = (shard.databases, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
             if held != (databases, tombstones, digest, Vec::from_iter(usage)) {
@@ -188,8 +221,11 @@ impl StoreCheck<'_> {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             report(format!("WAL-3 {what} do not all match the log"));
         }
+
         let mut recounted = ControlRecords::default();
-        self.log.range_records.iter().for_each(|(at, body)| recounted.add(*at, body));
+        for (at, body) in &self.log.range_records {
+            recounted.add(*at, body);
+        }
         let mut usage = recounted.usage();
         for at in self.log.latest.locations.values() {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
@@ -197,10 +233,13 @@ impl StoreCheck<'_> {
         if control.usage() != usage {
             report("WAL-3 the size of the control records does not match the log".to_owned());
         }
+
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
-        for info @ SegmentInfo { segment, .. } in self.store.log.segments() {
-            let (held, logged) = (control.hidden_bytes(&info, &entries), of_segment(&self.log.hidden, &info));
+        for info in self.store.log.segments() {
+            let segment = info.segment;
+            let held = control.hidden_bytes(&info, &entries);
+            let logged = of_segment(&self.log.hidden, &info);
             if held != logged {
                 report(format!("WAL-3 segment {segment} hides {held} bytes of versions, but the log says {logged}"));
             }
@@ -210,11 +249,13 @@ impl StoreCheck<'_> {
     /// Checks what every replay assumes: of two records with the same key and version, the later one wins.
     fn ties(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
         for (old, new) in &self.log.ties {
-            let (old, new) = (self.store.log.read(*old)?.body, self.store.log.read(*new)?.body);
+            let old = self.store.log.read(*old)?.body;
+            let new = self.store.log.read(*new)?.body;
             if let (RecordBody::Version { entry: old, .. }, RecordBody::Version { key, entry: new }) = (old, new)
                 && !new.supersedes(&old)
             {
-                let (name, version) = (key.bytes().escape_ascii(), new.version);
+                let name = key.bytes().escape_ascii();
+                let version = new.version;
                 report(format!("WAL-3 the log has {name} at {version} twice, and the later one loses the tie"));
             }
         }
@@ -222,20 +263,26 @@ impl StoreCheck<'_> {
     }
 
     fn cache(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
-        let (CacheStats { hits, misses, entries }, capacity) = (self.store.cache.stats(), self.store.cache.capacity());
+        let CacheStats { hits, misses, entries } = self.store.cache.stats();
+        let capacity = self.store.cache.capacity();
         if entries > capacity {
             report(format!("CACHE-1 the cache holds {entries} values, but its capacity is {capacity}"));
         }
+
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
             report(format!("STAT-1 {reads} reads, but {hits} hits and {misses} misses"));
         }
+
         let mut reached = 0;
         for (key, slot) in self.slots() {
             let Some(cached) = self.store.cache.peek(key, slot.version, slot.cached) else { continue };
             reached += 1;
-            let logged = self.log.entries.get(key).filter(|logged| !logged.tombstone);
-            if logged.map(|logged| self.store.read_value(key, logged.at)).transpose()? != Some(cached) {
+            let logged = match self.log.entries.get(key) {
+                Some(logged) if !logged.tombstone => Some(self.store.read_value(key, logged.at)?),
+                _ => None,
+            };
+            if logged != Some(cached) {
                 report(format!("CACHE-1 the cached value of {} differs from the log", key.bytes().escape_ascii()));
             }
         }

@@ -32,10 +32,14 @@ pub struct UsageBySegment(pub Vec<(u32, Usage)>);
 impl UsageBySegment {
     /// Adds or subtracts the record at `at`: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
     pub fn count(&mut self, at: Location, is_droppable: bool, apply: impl Fn(u64, u64) -> u64) {
-        let index = self.0.binary_search_by_key(&at.segment, |(segment, _)| *segment).unwrap_or_else(|index| {
-            self.0.insert(index, (at.segment, Usage::default()));
-            index
-        });
+        let index = match self.0.binary_search_by_key(&at.segment, |(segment, _)| *segment) {
+            Ok(index) => index,
+            Err(index) => {
+                self.0.insert(index, (at.segment, Usage::default()));
+                index
+            }
+        };
+
         let (_, usage) = &mut self.0[index];
         let bytes = if is_droppable { &mut usage.droppable } else { &mut usage.kept };
         *bytes = apply(*bytes, at.length.into());
@@ -51,7 +55,8 @@ pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeM
     for shard in shards {
         for (segment, usage) in &shard.usage.0 {
             let sum = total.entry(*segment).or_default();
-            *sum = Usage { kept: sum.kept + usage.kept, droppable: sum.droppable + usage.droppable };
+            sum.kept += usage.kept;
+            sum.droppable += usage.droppable;
         }
     }
     total
@@ -67,12 +72,16 @@ impl Table {
             ranges.extend(members.as_ref().iter().map(|range| (*range, group)));
         }
         ranges.sort_unstable_by_key(|(range, _)| range.first);
+
         let mut digests = vec![RangeDigest::default(); groups.len()];
         for index in 0..self.shards.len() {
-            let ranges @ [(range, group), ..] = self.overlapping(index, &ranges, |(range, _)| *range) else { continue };
+            let ranges = self.overlapping(index, &ranges, |(range, _)| *range);
+            let Some(&(first_range, first_group)) = ranges.first() else { continue };
+
             let shard = self.lock_shard(index);
-            if self.clip(*range, index) == Some(self.bounds(index)) {
-                digests[*group].add(shard.digest(now));
+            // The ranges are disjoint, so one that covers the whole shard is the only one here.
+            if self.clip(first_range, index) == Some(self.bounds(index)) {
+                digests[first_group].add(shard.digest(now));
             } else {
                 shard.add_digests(ranges, now, &mut digests);
             }
@@ -98,6 +107,7 @@ impl Shard {
     /// Returns the digest of the whole shard at `now`, without its floors.
     pub fn digest(&self, now: Time) -> RangeDigest {
         let mut tombstones = self.current_tombstones();
+        // Expired values count as tombstones. They depend on `now`, so no running total can have them.
         if self.slots.any_expires() {
             let current = self.current_within(TokenRange::ALL);
             tombstones += current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;
@@ -108,16 +118,20 @@ impl Shard {
     /// Adds each entry in `ranges` (ascending, disjoint) to the digest of its range's group.
     fn add_digests(&self, ranges: &[(TokenRange, usize)], now: Time, digests: &mut [RangeDigest]) {
         for (key, slot) in self.current_within(TokenRange::ALL) {
-            let range = ranges.get(ranges.partition_point(|(range, _)| range.last < key.token()));
-            if let Some((_, group)) = range.filter(|(range, _)| range.contains(key.token())) {
-                let (sum, tombstones) = (digest_of(key, slot.version), u64::from(slot.is_dead(now)));
+            let index = ranges.partition_point(|(range, _)| range.last < key.token());
+            if let Some((range, group)) = ranges.get(index)
+                && range.contains(key.token())
+            {
+                let sum = digest_of(key, slot.version);
+                let tombstones = u64::from(slot.is_dead(now));
                 digests[*group].add(RangeDigest { versions: 1, tombstones, sum, floors: 0 });
             }
         }
     }
 
     fn current_tombstones(&self) -> u64 {
-        self.tombstones - (self.droppable - self.expired)
+        let droppable_tombstones = self.droppable - self.expired;
+        self.tombstones - droppable_tombstones
     }
 
     /// Adds an entry to all totals, or subtracts it: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
@@ -128,6 +142,7 @@ impl Shard {
         } else {
             self.sum = apply(self.sum, digest_of(key, slot.version));
         }
+
         if slot.tombstone {
             self.tombstones = apply(self.tombstones, 1);
         } else if is_droppable {
@@ -137,6 +152,7 @@ impl Shard {
             count.keys = apply(count.keys, 1);
             count.expiring = apply(count.expiring, slot.expires.is_some().into());
         }
+
         self.usage.count(slot.at, is_droppable, apply);
     }
 }

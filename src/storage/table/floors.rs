@@ -51,12 +51,19 @@ impl Floors {
     fn change(&mut self, range: TokenRange, change: impl Fn(Version) -> Version) {
         let mut steps: Vec<_> = self.steps.iter().copied().take_while(|(first, _)| *first < range.first).collect();
         steps.extend(self.pieces(range).map(|(piece, floor)| (piece.first, change(floor))));
+        // The old version must resume after the range, unless the range ends at the last token.
         if let Some(next) = range.last.0.checked_add(1).map(Token) {
             steps.push((next, self.at(next)));
             steps.extend(&self.steps[self.steps_upto(next)..]);
         }
+
+        // Steps that change nothing are removed. Otherwise they would pile up, and split equal pieces.
         let mut previous = Version::ZERO;
-        steps.retain(|(_, floor)| std::mem::replace(&mut previous, *floor) != *floor);
+        steps.retain(|&(_, floor)| {
+            let is_change = floor != previous;
+            previous = floor;
+            is_change
+        });
         self.steps = steps;
     }
 }

@@ -41,20 +41,30 @@ impl Slots {
     }
 
     pub fn get(&self, key: &Key) -> Option<Slot> {
-        Some(self.unpack(self.bucket(self.position(key))?).1)
+        let bucket = self.bucket(self.position(key))?;
+        let (_, slot) = self.unpack(bucket);
+        Some(slot)
     }
 
     /// Inserts or replaces the slot of `key`, and returns the old one.
     pub fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
+        // Some buckets must stay empty: the search for a missing key ends only at an empty one.
         if self.len >= self.buckets.len() / 4 * 3 {
             self.resize((self.buckets.len() * 2).max(MIN_BUCKETS));
         }
-        let (position, packed) = (self.position(key), PackedSlot::new(slot));
+
+        let position = self.position(key);
+        let packed = PackedSlot::new(slot);
         let old = match &mut self.buckets[position].0 {
             Some((_, old)) => Some(mem::replace(old, packed)),
-            empty => empty.replace((key.clone(), packed)).map(|(_, old)| old),
+            empty => {
+                *empty = Some((key.clone(), packed));
+                self.len += 1;
+                None
+            }
         };
-        self.len += usize::from(old.is_none());
+
+        // The old expiry time goes first, because the new one has the same key in the map.
         let old = old.map(|old| self.take_expiry(key, old));
         if let Some(at) = slot.expires {
             self.expiries.insert(key.clone(), at);
@@ -68,6 +78,7 @@ impl Slots {
         self.len -= 1;
         self.order = Vec::new();
         self.close_gap(position);
+
         // Halved, the table is far from both limits, so the next inserts and removals do not resize it again.
         if self.len < self.buckets.len() / 16 * 5 {
             self.resize(self.buckets.len() / 2);
@@ -96,21 +107,27 @@ impl Slots {
     pub fn sorted(&self, range: TokenRange, after: Option<&Key>) -> impl Iterator<Item = (&Key, Slot)> {
         let bucket = |position: &u32| self.bucket(*position as usize);
         let is_before = |(key, _): &Bucket| key.token() < range.first || after.is_some_and(|after| key <= after);
-        let ahead = &self.order[self.order.partition_point(|position| bucket(position).is_some_and(is_before))..];
+        let start = self.order.partition_point(|position| bucket(position).is_some_and(is_before));
+        let ahead = &self.order[start..];
         let buckets = ahead.iter().filter_map(bucket).take_while(move |(key, _)| key.token() <= range.last);
         buckets.map(|bucket| self.unpack(bucket))
     }
 
     /// Prepares [`Slots::sorted`]. It takes O(1) if the keys have not changed since the last call.
     pub fn sort(&mut self) {
-        if self.order.len() != self.len {
-            let keys =
-                (0_u32..).zip(&self.buckets).filter_map(|(position, line)| Some((&line.0.as_ref()?.0, position)));
-            // The token nearly always decides, so with a copy of it a comparison need not go back to the buckets.
-            let mut order: Vec<(Token, &Key, u32)> = keys.map(|(key, position)| (key.token(), key, position)).collect();
-            order.sort_unstable();
-            self.order = order.into_iter().map(|(_, _, position)| position).collect();
+        if self.order.len() == self.len {
+            return;
         }
+
+        // The token nearly always decides, so with a copy of it a comparison need not go back to the buckets.
+        let mut order: Vec<(Token, &Key, u32)> = Vec::new();
+        for (position, line) in (0_u32..).zip(&self.buckets) {
+            if let Some((key, _)) = &line.0 {
+                order.push((key.token(), key, position));
+            }
+        }
+        order.sort_unstable();
+        self.order = order.into_iter().map(|(_, _, position)| position).collect();
     }
 
     fn bucket(&self, position: usize) -> Option<&Bucket> {
@@ -142,6 +159,7 @@ impl Slots {
     }
 
     fn wrap(&self, position: usize) -> usize {
+        // The length is a power of two, so the mask is the remainder. With no buckets, every position is out of bounds.
         position & self.buckets.len().wrapping_sub(1)
     }
 
@@ -149,7 +167,10 @@ impl Slots {
     fn close_gap(&mut self, mut empty: usize) {
         let mut position = self.wrap(empty + 1);
         while let Some((key, _)) = self.bucket(position) {
-            if self.wrap(position.wrapping_sub(key.token().0 as usize)) >= self.wrap(position.wrapping_sub(empty)) {
+            let from_home = self.wrap(position.wrapping_sub(key.token().0 as usize));
+            let from_gap = self.wrap(position.wrapping_sub(empty));
+            // A key must not move before its home, because a search starts there and goes only forward.
+            if from_home >= from_gap {
                 self.buckets.swap(empty, position);
                 empty = position;
             }
@@ -164,7 +185,9 @@ impl Slots {
             self.buckets[position].0 = Some(bucket);
         }
         self.order = Vec::new();
-        self.addresses.0.set(self.addresses.1, &self.buckets);
+
+        let (addresses, shard) = &self.addresses;
+        addresses.set(*shard, &self.buckets);
     }
 }
 
@@ -183,14 +206,17 @@ struct PackedSlot {
 impl PackedSlot {
     fn new(Slot { version, expires, tombstone, at, cached }: Slot) -> PackedSlot {
         debug_assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
-        let flags = if tombstone { TOMBSTONE } else { 0 } | if expires.is_some() { EXPIRES } else { 0 };
+        let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
+        let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
+        let flags = tombstone_flag | expiry_flag;
         PackedSlot { version, at: Location { length: at.length | flags, ..at }, cached }
     }
 
     /// Returns the whole slot. `expiry` is called only if it has an expiry time.
     fn unpack(self, expiry: impl FnOnce() -> Option<Time>) -> Slot {
         let PackedSlot { version, at, cached } = self;
-        let (tombstone, expires) = (at.length & TOMBSTONE != 0, if at.length & EXPIRES != 0 { expiry() } else { None });
+        let tombstone = at.length & TOMBSTONE != 0;
+        let expires = if at.length & EXPIRES != 0 { expiry() } else { None };
         Slot { version, expires, tombstone, at: Location { length: at.length & LENGTH, ..at }, cached }
     }
 }

@@ -69,8 +69,10 @@ impl RealDisk {
                 FileType::Unknown => is_dir(&directory, entry.file_name())?,
                 known => known == FileType::Directory,
             };
-            names.push(entry.file_name().to_string_lossy().into_owned() + if is_dir { "/" } else { "" });
+            let name = entry.file_name().to_string_lossy().into_owned();
+            names.push(if is_dir { name + "/" } else { name });
         }
+
         names.retain(|name| name != "./" && name != "../");
         names.sort_unstable();
         Ok(names)
@@ -120,6 +122,7 @@ impl Disk for RealDisk {
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         check_name(dir)?;
+        // The entries of the system must go too, because only an empty directory can be removed.
         let Some(names) = if_found(self.entries(dir))? else { return Ok(()) };
         for name in names {
             match name.strip_suffix('/') {
@@ -137,7 +140,8 @@ impl Disk for RealDisk {
 
 /// Opens the entry `name` of `directory`. Fails if it is a symbolic link.
 fn open_entry(directory: impl AsFd, name: &str, flags: OFlags) -> io::Result<File> {
-    let (flags, mode) = (flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::from_raw_mode(0o666));
+    let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let mode = Mode::from_raw_mode(0o666);
     Ok(retry_on_intr(|| openat(&directory, name, flags, mode))?.into())
 }
 
