@@ -189,6 +189,7 @@ impl Node {
         let acks_unsynced = store.log.sync != SyncPolicy::Always;
         let (replica, mut recovered) = Replica::open_with(disk, id, &label, uid, store, topology, cache)?;
         let adopted = replica.topology();
+
         // Each check runs even if another fails: the node must know what it may have lost, also if the disk cannot
         // record that.
         let mut logged = replica.check_mark(&witness, &mut recovered);
@@ -205,18 +206,23 @@ impl Node {
         if !matches!(logged, Err(StorageError::DiskFull { .. })) {
             logged?;
         }
+
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
+        // New versions must be above the last clear and above the log's versions, or those would hide new writes.
         clock.observe(now.shared, adopted.record().cleared_before);
         clock.observe(now.shared, recovered.newest.unwrap_or(Version::ZERO));
         clock.observe(now.shared, Version { time: recovered.clock, ..Version::ZERO });
         if !config.is_first {
             clock.restart(run.0 as u16);
         }
+
         let ballot = HardState::from_log(recovered.ballot.as_deref());
-        let (durable, random) = (DurableState { ballot, incarnation: recovered.incarnation }, &mut || rng.next_u64());
+        let durable = DurableState { ballot, incarnation: recovered.incarnation };
+        let random = &mut || rng.next_u64();
         let mut agent = Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
         agent.set_condition(replica.condition());
+
         let mut node = Node {
             run,
             replica,
@@ -317,9 +323,13 @@ impl Node {
     /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
     pub fn version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
-        // Other coordinators may just have gone above the latest one.
-        let future = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
-        self.clock.next_above(now.shared, future.map_or(now.newest, |future| future.max(now.newest)))
+
+        let mut above = now.newest;
+        if let Some(time) = self.clock.future() {
+            // The margin is for other coordinators, which may just have gone above the latest version from the future.
+            above = above.max(Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+        }
+        self.clock.next_above(now.shared, above)
     }
 
     /// Exchanges the node's pending outputs for `outputs`, which should be empty.
@@ -342,12 +352,14 @@ impl Node {
     pub fn on_time(&mut self, now: &Now) {
         self.watch_clock(now);
         self.expire_overdue(now);
+
         if self.agent_at <= now.monotonic {
             if self.takes_rare_branch(50) && !self.agent.election().is_leader() {
                 self.agent.campaign_soon(now.monotonic);
             }
             self.with_agent(now, |agent, now, random, out| agent.on_time(now, random, out));
         }
+
         self.wake_tasks(now);
         if self.hint_check_at <= now.monotonic {
             self.check_hints(now);
@@ -362,18 +374,29 @@ impl Node {
         if envelope.to != self.id() {
             return;
         }
+
         // A `RolledBack` is handled even from a distrusted node, or two rolled-back nodes would exchange it for ever.
         let is_distrusted = self.distrusts(&envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
-            return self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
+            self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
+            return;
         }
+
         let Envelope { from, run, log, future, request_id, body, .. } = envelope;
-        if let Some(claim) = log.filter(|_| !is_distrusted) {
+        if !is_distrusted && let Some(claim) = log {
             self.witness.observe(from, run, claim.synced);
         }
+
+        // The clock sees every version that arrives, so that a later write is newer than what was read before it.
         self.watch_clock(now);
-        future.into_iter().for_each(|time| self.clock.observe_time(now.shared, time));
-        body.version().into_iter().for_each(|version| self.clock.observe(now.shared, version));
+        if let Some(time) = future {
+            self.clock.observe_time(now.shared, time);
+        }
+        if let Some(version) = body.version() {
+            self.clock.observe(now.shared, version);
+        }
+
+        // Each run numbers its tasks from 0, so an answer to an earlier run could count for an unrelated task.
         let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.run);
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
@@ -399,6 +422,7 @@ impl Node {
         if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.run) {
             return self.answer(from, id, Err(Refusal::Restarted));
         }
+
         let staged = self.replica.stage(now.wall, request);
         let is_done = staged.is_ok();
         match staged {
@@ -406,16 +430,25 @@ impl Node {
             Ok(Staged { reply, durability }) => self.commits.add(durability, Some(Deferred::Reply(from, id, reply))),
             Err(refusal) => self.answer(from, id, Err(refusal)),
         }
-        match (request, id) {
+
+        if matches!(request, Request::Fence { .. }) {
             // Even a replica whose log has failed knows the new topology.
-            (Request::Fence { .. }, _) => self.on_adopted(now),
-            (Request::Restored { .. }, RequestId::Change { change, .. }) if is_done => {
+            self.on_adopted(now);
+        } else if is_done {
+            self.on_staged(now, id, request);
+        }
+    }
+
+    /// Updates the agent and the TTL deadlines after the replica has applied a request.
+    fn on_staged(&mut self, now: &Now, id: RequestId, request: &Request) {
+        match (request, id) {
+            (Request::Restored { .. }, RequestId::Change { change, .. }) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_restored(now, change.term, random, out));
                 self.report_health();
             }
-            (Request::Discard { .. }, _) if is_done => self.report_health(),
-            _ if is_done => self.watch_new_values(now, request),
-            _ => {}
+            // The replica may have dropped the last of its foreign data.
+            (Request::Discard { .. }, _) => self.report_health(),
+            _ => self.watch_new_values(now, request),
         }
     }
 

@@ -89,6 +89,7 @@ impl Ring {
         // A token that several members claim goes to the smallest label, regardless of who joined first.
         claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
         claims.dedup_by_key(|(token, _)| *token);
+
         let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
         let owners = replicas_by_token(&claims, usize::from(copies).clamp(1, MAX_COPIES));
         Ring { index: PrefixIndex::new(&tokens), tokens, owners }
@@ -107,14 +108,19 @@ impl Ring {
     /// joined. A change of preference order alone is no move. Takes O(tokens of both rings).
     pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
         let mut moves = Vec::new();
-        let (mut olds, mut news) = (self.ranges(), next.ranges());
-        let (mut old, mut new) = (olds.next(), news.next());
+        let mut olds = self.ranges();
+        let mut news = next.ranges();
+        let mut old = olds.next();
+        let mut new = news.next();
+        // Both lists cover all tokens in order, so the two current ranges always overlap. In that overlap neither ring
+        // changes its replicas.
         while let (Some((old_range, old_owners)), Some((new_range, new_owners))) = (old, new) {
             let last = old_range.last.min(new_range.last);
             if !old_owners.same_set(new_owners) {
                 let range = TokenRange { first: old_range.first.max(new_range.first), last };
                 push_joined(&mut moves, RangeMove { range, old: *old_owners, new: *new_owners });
             }
+
             if old_range.last == last {
                 old = olds.next();
             }
@@ -128,11 +134,13 @@ impl Ring {
     /// Returns the ranges between neighbouring tokens with their replicas, ascending, covering every token once. The range
     /// that crosses zero comes as two. A ring without members is one range without replicas.
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
+        // No range follows a last token of `u64::MAX`.
         let behind_last = self.tokens.last().map_or(Some(0), |last| last.0.checked_add(1));
         let wrapped = behind_last.map(|first| {
             let range = TokenRange { first: Token(first), last: TokenRange::ALL.last };
             (range, self.owners.first().unwrap_or(&Replicas::NONE))
         });
+
         let mut first = Token(0);
         let between = self.tokens.iter().zip(&self.owners).map(move |(token, owners)| {
             let range = TokenRange { first, last: *token };
@@ -178,9 +186,10 @@ struct PrefixIndex {
 
 impl PrefixIndex {
     fn new(tokens: &[Token]) -> PrefixIndex {
-        // At least two, since a shift by all 64 bits is none.
+        // One bucket would need a shift by all 64 bits, which overflows.
         let buckets = tokens.len().next_power_of_two().max(2);
         let shift = u64::BITS - buckets.trailing_zeros();
+
         let mut position = 0;
         let first = (0..buckets as u64).map(|bits| {
             while tokens.get(position).is_some_and(|token| token.0 >> shift < bits) {
@@ -216,6 +225,7 @@ fn replicas_by_token(placed: &[(Token, &Member)], copies: usize) -> Box<[Replica
             break;
         }
     }
+
     let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
     for (replicas, (_, Member { id: node, .. })) in owners.iter_mut().zip(placed).rev() {
         // At most one of the following nodes is this token's own, so enough others remain.

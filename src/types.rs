@@ -199,7 +199,7 @@ impl Entry {
     /// Returns the value that a client sees at `now`: `None` for a tombstone or an expired value.
     pub fn visible(&self, now: Time) -> Option<&Value> {
         let expired = self.expires.is_some_and(|at| at <= now);
-        self.value.as_ref().filter(|_| !expired)
+        if expired { None } else { self.value.as_ref() }
     }
 }
 
@@ -363,14 +363,19 @@ impl Partition {
         let sides = || self.sides.iter().enumerate();
         let pairs = sides().flat_map(move |from| sides().map(move |to| (from, to)));
         let cut = pairs.filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
-        cut.flat_map(|((_, from), (_, to))| from.iter().flat_map(move |from| to.iter().map(move |to| (*from, *to))))
+        cut.flat_map(|((_, senders), (_, receivers))| {
+            senders.iter().flat_map(move |from| receivers.iter().map(move |to| (*from, *to)))
+        })
     }
 }
 
 /// Parses a decimal integer as Redis does: a plus sign, a space or a leading zero makes it invalid.
 pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
     let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
-    str::from_utf8(text).ok().filter(|_| is_canonical)?.parse().ok()
+    if !is_canonical {
+        return None;
+    }
+    str::from_utf8(text).ok()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -54,11 +54,14 @@ pub struct MemberHealth {
 /// [`Rejection::NameTaken`] or [`Rejection::RingFull`].
 pub fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
     let record = topology.record();
-    match record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
-        Some(namesake) => Err(Rejection::NameTaken(namesake.id)),
-        None if record.members.len() >= MAX_NODES => Err(Rejection::RingFull),
-        None => Ok(Member { id: record.next_node, label: Arc::from(label), vnodes }),
+    // Labels are directory names, and some file systems ignore case.
+    if let Some(namesake) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
+        return Err(Rejection::NameTaken(namesake.id));
     }
+    if record.members.len() >= MAX_NODES {
+        return Err(Rejection::RingFull);
+    }
+    Ok(Member { id: record.next_node, label: Arc::from(label), vnodes })
 }
 
 /// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced` any number that are
@@ -81,16 +84,31 @@ pub fn removal(
     if let Some(suspect) = leavers.iter().find(|node| health(**node).is_suspect) {
         return Err(Rejection::Suspect(*suspect));
     }
-    match (leavers.iter().find(|node| health(**node).is_up), leavers.first()) {
-        (Some(&up), _) if leavers.len() > 1 => Err(Rejection::Up(up)),
-        (Some(&node), _) => match if staying.is_empty() { keys() } else { 0 } {
-            0 => Ok(Change::Remove(node)),
-            keys => Err(Rejection::LastCopy { node, keys }),
-        },
-        (None, Some(&first)) if staying.is_empty() => Err(Rejection::AllDown(first)),
-        (None, Some(&first)) if !forced => Err(Rejection::Down(first)),
-        (None, _) => Ok(Change::ForceRemove(leavers.clone())),
+
+    if let Some(&node) = leavers.iter().find(|node| health(**node).is_up) {
+        if leavers.len() > 1 {
+            return Err(Rejection::Up(node));
+        }
+        // The last member has no other node to hand its keys to.
+        if staying.is_empty() {
+            let keys = keys();
+            if keys > 0 {
+                return Err(Rejection::LastCopy { node, keys });
+            }
+        }
+        return Ok(Change::Remove(node));
     }
+
+    // All leavers are down.
+    if let Some(&first) = leavers.first() {
+        if staying.is_empty() {
+            return Err(Rejection::AllDown(first));
+        }
+        if !forced {
+            return Err(Rejection::Down(first));
+        }
+    }
+    Ok(Change::ForceRemove(leavers.clone()))
 }
 
 /// Returns those of `voters` that cannot vote, if the others are no majority. Otherwise the set is empty.
@@ -116,6 +134,7 @@ pub fn appointment(
     if let Some(node) = survivors().map(|member| member.id).find(|node| !health(*node).is_up) {
         return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain([node]).collect() });
     }
+
     let candidates: Vec<Member> = survivors().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
     if candidates.is_empty() && survivors().next().is_some() {
         return Err(Rejection::NoVoterStays(survivors().map(|member| member.id).collect()));
@@ -126,7 +145,8 @@ pub fn appointment(
 impl Node {
     /// Like [`removal`], with the health of the members as this node knows it from gossip.
     pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
-        let (committed, health) = (self.agent.election().committed(), |node| self.health_of(now, node));
+        let committed = self.agent.election().committed();
+        let health = |node| self.health_of(now, node);
         removal(committed, leavers, forced, &health, || self.replica.store().stats().keys)
     }
 
@@ -145,18 +165,21 @@ impl Node {
     /// # Errors
     /// Those of [`removal`] and [`appointment`]. The voters are unchanged then.
     pub fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
-        let (election, health) = (self.agent.election(), |node| self.health_of(now, node));
+        let election = self.agent.election();
         let committed = election.committed();
         let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
         if !is_forced || committed.stage().is_some() || self.missing_voters().is_empty() {
             return Ok(());
         }
+
+        let health = |node| self.health_of(now, node);
         let mut record = appointment(committed, leavers, &health)?;
         let is_in_step =
             |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
         if !record.members.iter().all(|member| leavers.contains(&member.id) || is_in_step(member.id)) {
             return Ok(());
         }
+
         // The voters of a newer proposal would count instead of the appointed ones.
         if let Some(accepted) = &election.hard_state().accepted {
             record.epoch = record.epoch.max(accepted.topology.epoch().next());
@@ -169,7 +192,9 @@ impl Node {
         let membership = self.agent.membership();
         MemberHealth {
             is_up: membership.is_up(node),
-            is_suspect: membership.states(now.monotonic).any(|(id, _, is)| id == node && is == MemberState::Suspect),
+            is_suspect: membership
+                .states(now.monotonic)
+                .any(|(id, _, state)| id == node && state == MemberState::Suspect),
             has_lost_vote: self.agent.has_lost_vote(node),
         }
     }
@@ -184,6 +209,7 @@ impl Node {
         if percent.is_some() || !self.agent.election().is_ready_to_propose() || committed.stage().is_some() {
             return Err(Rejection::ChangeInProgress { percent: percent.unwrap_or(0) });
         }
+
         let id = self.agent.next_change();
         self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
         Ok(id)

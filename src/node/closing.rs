@@ -6,8 +6,11 @@ use crate::storage::directory::LogState;
 impl Replica {
     /// Syncs the log and returns its state. Returns `None` if the log has failed, because its end is unknown then.
     pub fn synced_state(&self) -> Option<LogState> {
-        let (store, topology) = (self.store(), self.topology());
-        let is_synced = store.failure().is_none() && store.sync().is_ok();
-        is_synced.then(|| LogState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
+        let store = self.store();
+        let topology = self.topology();
+        if store.failure().is_some() || store.sync().is_err() {
+            return None;
+        }
+        Some(LogState::new(topology.epoch(), &topology.encode(), store.synced_sequence()))
     }
 }

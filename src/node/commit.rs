@@ -44,11 +44,18 @@ impl GroupCommit {
     /// Asks for a commit with `durability`, and defers an effect until it is done. The running commit is enough if it
     /// includes the log position.
     pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
-        let position = Some(durability).filter(|it| matches!(it, Durability::Policy(_)));
-        let running = self.running.as_mut().filter(|running| position.is_some() && running.covered >= position);
-        let group = running.unwrap_or(&mut self.next);
-        (group.wanted, group.covered) = (group.wanted.max(Some(durability)), group.covered.max(position));
-        group.deferred.extend(deferred);
+        // `Synced` names no position, so no running commit is known to include its records. It waits for the next.
+        let position = matches!(durability, Durability::Policy(_)).then_some(durability);
+        let group = match &mut self.running {
+            Some(running) if position.is_some() && running.covered >= position => running,
+            _ => &mut self.next,
+        };
+
+        group.wanted = group.wanted.max(Some(durability));
+        group.covered = group.covered.max(position);
+        if let Some(deferred) = deferred {
+            group.deferred.push(deferred);
+        }
     }
 }
 
@@ -65,7 +72,10 @@ pub struct CommitResult {
 impl Node {
     /// Starts a commit if one is needed and none is running, and returns its durability. [`Node::commit`] ends it.
     pub fn begin_commit(&mut self) -> Option<Durability> {
-        let durability = self.commits.next.wanted.filter(|_| self.commits.running.is_none())?;
+        if self.commits.running.is_some() {
+            return None;
+        }
+        let durability = self.commits.next.wanted?;
         self.commits.running = Some(std::mem::take(&mut self.commits.next));
         Some(durability)
     }
@@ -75,9 +85,11 @@ impl Node {
     pub fn commit(&mut self, now: &Now) -> Option<CommitResult> {
         let mut group = self.commits.running.take()?;
         let durability = group.wanted?;
+
         // Persist before replying: no acknowledgement leaves until this returns.
         let committed = self.replica.commit(durability);
         self.update_claim();
+
         let mut replies = 0;
         for deferred in group.deferred.drain(..) {
             match (deferred, &committed) {
@@ -99,6 +111,8 @@ impl Node {
             // Saves an allocation per commit.
             self.commits.next.deferred = group.deferred;
         }
+
+        // The interval counts from the oldest unsynced commit, so later commits do not postpone the sync.
         let sync_at = self.commits.sync_at.get_or_insert(now.monotonic.plus(SYNC_INTERVAL));
         self.maintenance_at = self.maintenance_at.min(*sync_at);
         Some(CommitResult { durability, replies, failure: committed.err() })
@@ -117,11 +131,13 @@ impl Node {
         if self.takes_rare_branch(10) {
             self.replica.store().close_segment();
         }
+
         let store = self.replica.store();
         let was_merging = store.is_merging();
         let is_sync_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
         // The error is not lost: a failed log refuses every later request.
         let is_done = store.maintain_by_timer(now.wall, is_sync_due).is_ok();
+
         let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
         self.update_claim();

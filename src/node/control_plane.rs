@@ -37,6 +37,7 @@ impl Node {
         let mut out = AgentOutbox::default();
         call(&mut self.agent, now.monotonic, &mut || self.rng.next_u64(), &mut out);
         self.agent_at = self.agent.wake_at();
+
         for write in out.writes {
             let logged = match &write {
                 DurableWrite::Ballot { ballot, .. } => self.replica.store().log_ballot(&ballot.encode()),
@@ -47,19 +48,23 @@ impl Node {
                 self.commits.add(Durability::Synced, Some(Deferred::Agent(write)));
             }
         }
+
         for (to, message) in out.messages {
             self.send(to, RequestId::Agent, Body::Agent(message));
         }
+
         for event in out.events {
             if let AgentEvent::Committed(topology) = &event {
                 self.adopt(now, topology);
             }
             let is_back = matches!(event, AgentEvent::Membership(Returned { .. } | Refuted { .. }));
             self.emit(NodeEvent::Agent(event));
+            // Hints go only to nodes that are believed alive, so some may be due now.
             if is_back {
                 self.deliver_hints(now);
             }
         }
+
         for ChangeRequest { to, receiver, change, id, request } in out.requests {
             self.send(to, RequestId::Change { run: self.run, change, id, receiver }, Body::Request(request));
         }
@@ -67,6 +72,7 @@ impl Node {
 
     /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
     pub fn adopt(&mut self, now: &Now, topology: &Arc<Topology>) {
+        // A new version at or below the last clear would count as deleted.
         self.clock.observe(now.shared, topology.record().cleared_before);
         if topology.epoch() > self.replica.topology_epoch() {
             // A replica whose log has failed refuses. Operations are planned with the new topology anyway.

@@ -122,6 +122,12 @@ impl Task {
         self.confirmed.contains(node)
     }
 
+    /// Starts a new attempt, for which the replies so far do not count.
+    fn next_attempt(&mut self) {
+        self.attempt = self.attempt.wrapping_add(1);
+        self.confirmed = NodeList::NONE;
+    }
+
     fn answer(&self, outcome: Result<Outcome, Unavailable>, versions_seen: usize) -> NodeOutput {
         NodeOutput::Answer(Box::new(ClientAnswer {
             operation: self.operation,
@@ -173,6 +179,7 @@ impl Node {
             is_answered: false,
             wake_at: Time::NEVER,
         });
+
         match self.plan(now, &mut task) {
             Ok(operation) => {
                 self.next_task += 1;
@@ -187,13 +194,17 @@ impl Node {
         let ClientRequest { key, op, level, deadline } = task.request.clone();
         let topology = self.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
+
         if let ClientOp::Put { value, expires } = op {
             let plan = topology.write_plan(key.token(), level)?;
             let absent = self.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+            // A version at or below the last clear would count as deleted.
             let entry = self.assign_version(now, task, value, expires, topology.record().cleared_before);
             return Ok(Box::new(Operation::put(plan, key, entry, absent, now.monotonic, deadline)));
         }
+
+        // A delete begins as a read too. `on_outcome` then starts its write.
         let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
@@ -208,7 +219,11 @@ impl Node {
     /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still refute.
     fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
         let mut absent = believed_dead(current, next, |node| self.agent.membership().is_up(node))?;
-        absent.extend(current.replicas.as_slice().iter().copied().filter(|_| self.takes_rare_branch(20)));
+        for &node in current.replicas.as_slice() {
+            if self.takes_rare_branch(20) {
+                absent.push(node);
+            }
+        }
         Ok(absent)
     }
 
@@ -223,15 +238,24 @@ impl Node {
     ) -> Entry {
         // The clock may not have seen the node's own version of the key: copied entries do not pass through it.
         let store = self.replica.store();
-        if let Some(own) = store.version(store.epoch(), task.key()).ok().and_then(|lookup| lookup.found) {
+        if let Ok(lookup) = store.version(store.epoch(), task.key())
+            && let Some(own) = lookup.found
+        {
             self.clock.observe(now.shared, own);
         }
-        let entry = Entry { value, version: self.clock.next_above(now.shared, above.max(now.newest)), expires };
+
+        let version = self.clock.next_above(now.shared, above.max(now.newest));
+        let entry = Entry { value, version, expires };
         if self.is_observed {
-            let (operation, key, replicas) = (task.operation, task.key().clone(), task.planned.all_replicas);
-            self.emit(NodeEvent::Versioned { operation, key, entry: entry.clone(), replicas });
+            self.emit(NodeEvent::Versioned {
+                operation: task.operation,
+                key: task.key().clone(),
+                entry: entry.clone(),
+                replicas: task.planned.all_replicas,
+            });
         }
-        task.written.insert(entry).clone()
+        task.written = Some(entry.clone());
+        entry
     }
 
     /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
@@ -247,8 +271,10 @@ impl Node {
                 }
                 Step::NewVersion { above } => {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
-                    operation.set_version(self.assign_version(now, &mut task, value, expires, above).version);
-                    (task.attempt, task.confirmed) = (task.attempt.wrapping_add(1), NodeList::NONE);
+                    let version = self.assign_version(now, &mut task, value, expires, above).version;
+                    operation.set_version(version);
+                    // A late reply about the old version must not count for the new one.
+                    task.next_attempt();
                 }
                 Step::Hint { target } => {
                     task.hinted.push(target);
@@ -263,6 +289,8 @@ impl Node {
                 }
             }
         }
+
+        // A node that repeats no request has nothing to do before the deadline.
         let wanted = if self.asks_all_once { task.request.deadline } else { operation.wake_at() };
         // A timer in the past fires in the next microsecond, so that time passes.
         let wake_at = wanted.max(now.monotonic.plus(Time(1)));
@@ -277,10 +305,13 @@ impl Node {
 
     /// Runs the tasks whose timers are due.
     pub(super) fn wake_tasks(&mut self, now: &Now) {
-        while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now.monotonic) {
+        while let Some(&(at, id)) = self.timers.first()
+            && at <= now.monotonic
+        {
             self.timers.pop_first();
             let Some((mut task, mut operation)) = self.tasks.remove(&id) else { continue };
             task.wake_at = Time::NEVER;
+
             // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
             if !task.is_answered && task.planned.epoch < self.replica.topology_epoch() {
                 self.adopt(now, &self.replica.topology());
@@ -300,18 +331,23 @@ impl Node {
     }
 
     pub(super) fn on_task_answer(&mut self, now: &Now, from: NodeId, to: (TaskId, u8), answer: Result<Reply, Refusal>) {
-        let btree_map::Entry::Occupied(slot) = self.tasks.entry(to.0) else { return };
-        if slot.get().0.attempt == to.1 {
-            let (mut task, mut operation) = slot.remove();
-            if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
-                task.confirmed.push(from);
-            }
-            if task.written.is_some() {
-                operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
-            }
-            operation.on_reply(from, answer);
-            self.drive(now, task, operation);
+        let (task_id, attempt) = to;
+        let btree_map::Entry::Occupied(slot) = self.tasks.entry(task_id) else { return };
+        let (task, _) = slot.get();
+        if task.attempt != attempt {
+            return;
         }
+
+        // `drive` puts the task back, unless this answer ends it.
+        let (mut task, mut operation) = slot.remove();
+        if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
+            task.confirmed.push(from);
+        }
+        if task.written.is_some() {
+            operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
+        }
+        operation.on_reply(from, answer);
+        self.drive(now, task, operation);
     }
 
     /// Answers the client; or, after the read of a delete, starts to write its tombstone.
@@ -320,17 +356,23 @@ impl Node {
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
             let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.shared).is_some());
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
-            return self.start_task(now, task.operation, tombstone, existed);
+            // The new task answers the client. It keeps the request's level and deadline.
+            self.start_task(now, task.operation, tombstone, existed);
+            return;
         }
         self.outputs.push(task.answer(Ok(outcome), versions_seen));
     }
 
     /// Continues an operation under this node's topology.
     fn replan(&mut self, task: &mut Task, operation: &mut Operation) {
-        let (topology, token, level) = (self.replica.topology(), task.key().token(), task.request.level);
+        let topology = self.replica.topology();
+        let token = task.key().token();
+        let level = task.request.level;
+
         // A new epoch outside a ring change may be that of a restore, whose node has lost what it answered before.
         let may_keep_answers = task.is_in_ring_change || topology.stage().is_some();
         task.is_in_ring_change = topology.stage().is_some();
+
         let has_kept_answers = if task.written.is_some() {
             let plan = topology.next_write_plan(token, level);
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
@@ -341,7 +383,7 @@ impl Node {
             operation.replan_get(plan, repair, may_keep_answers)
         };
         if !has_kept_answers {
-            (task.attempt, task.confirmed) = (task.attempt.wrapping_add(1), NodeList::NONE);
+            task.next_attempt();
         }
         self.emit(NodeEvent::Replanned(topology.epoch()));
     }

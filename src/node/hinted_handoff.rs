@@ -21,8 +21,12 @@ impl Node {
     }
 
     fn schedule_hint_check(&mut self, now: &Now) {
-        let next = self.hint_check_at.min(now.monotonic.plus(Hints::CHECK_EVERY));
-        self.hint_check_at = if self.hints.is_empty() { Time::NEVER } else { next };
+        if self.hints.is_empty() {
+            self.hint_check_at = Time::NEVER;
+        } else {
+            // An earlier check stays, or a stream of new hints would postpone it for ever.
+            self.hint_check_at = self.hint_check_at.min(now.monotonic.plus(Hints::CHECK_EVERY));
+        }
     }
 
     /// Drops the expired hints, and sends those that are due.
@@ -46,10 +50,12 @@ impl Node {
 
     pub(super) fn on_hint_answer(&mut self, now: &Now, from: NodeId, id: u64, answer: Result<Reply, Refusal>) {
         let Some((target, key, _)) = self.hints.kept(id) else { return };
+        // Only an answer from the hint's target, and about its key, may end the hint.
         let served = answer.as_ref().ok().and_then(Reply::token);
         if target != from || served.is_some_and(|token| token != key.token()) {
             return;
         }
+
         match answer {
             Ok(Reply::Stored { .. }) => self.end_hint(id, HintOutcome::Delivered),
             Ok(_) => self.hints.retry(id),
@@ -59,6 +65,7 @@ impl Node {
                 self.adopt(now, &topology);
             }
             Err(Refusal::Behind { .. }) => self.send_topology(from, RequestId::Hint { run: self.run, id }),
+            // The hint stays. Sending it again at once would get the same refusal.
             Err(_) => return,
         }
         self.deliver_hints(now);
@@ -73,7 +80,8 @@ impl Node {
     }
 
     fn end_hint(&mut self, id: u64, outcome: HintOutcome) {
-        if let Some(Hint { target, key, .. }) = self.hints.end(id, outcome).filter(|_| self.is_observed) {
+        let Some(Hint { target, key, .. }) = self.hints.end(id, outcome) else { return };
+        if self.is_observed {
             self.emit(NodeEvent::Hint { target, key, operation: None, end: Some(outcome) });
         }
     }

@@ -108,6 +108,7 @@ impl Replica {
             limits: Limits::DEFAULT,
         };
         replica.look_for_foreign_data();
+
         if topology.epoch() > replica.store.epoch() {
             replica.adopt(&topology).map_err(storage_error)?;
             replica.sync_log()?;
@@ -177,10 +178,14 @@ impl Replica {
     /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records
     /// that durably, and in `recovered`.
     pub fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
-        if self.mark().is_none_or(|own| Some(own) >= witness.mark(self.id)) {
+        let Some(own) = self.mark() else { return Ok(()) };
+        if witness.mark(self.id).is_none_or(|seen| own >= seen) {
             return Ok(());
         }
-        (recovered.is_rolled_back, recovered.ballot) = (true, Some(LOST_VOTE.to_vec()));
+
+        recovered.is_rolled_back = true;
+        // The lost records may have held a vote. If the node voted again, it could vote twice in one term.
+        recovered.ballot = Some(LOST_VOTE.to_vec());
         self.mark_rolled_back()?;
         self.store.sync()
     }
@@ -189,18 +194,22 @@ impl Replica {
     /// The caller syncs.
     pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
-        let logged = self.store.set_recovering(true).and_then(|_| self.store.log_ballot(LOST_VOTE));
-        logged.map(drop).map_err(storage_error)
+        self.store.set_recovering(true).map_err(storage_error)?;
+        self.store.log_ballot(LOST_VOTE).map_err(storage_error)?;
+        Ok(())
     }
 
     /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
     ///
     /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
     pub fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
-        let (logged, current) = (self.store.boot(), unsynced.then_some(boot));
+        let logged = self.store.boot();
+        // This comes first: once the old boot id is replaced, nothing else shows that writes may be lost.
         if logged.is_some_and(|logged| logged != boot) {
             self.mark_recovering()?;
         }
+
+        let current = unsynced.then_some(boot);
         if current == logged {
             return Ok(());
         }
@@ -220,7 +229,8 @@ impl Replica {
         let topology = self.topology.load();
         // A floor counts too: if the node gains the range again, that floor would refuse the owners' entries.
         let holds_any = || self.store.holds_any(&topology.foreign_ranges(self.id).collect::<Vec<_>>());
-        self.has_foreign_data.store(topology.stage().is_some() || holds_any(), Ordering::Release);
+        let has_foreign_data = topology.stage().is_some() || holds_any();
+        self.has_foreign_data.store(has_foreign_data, Ordering::Release);
     }
 
     /// Returns the health of the replica's data, which the leader must know.
@@ -237,8 +247,9 @@ impl Replica {
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match self.apply(now, request) {
             Ok(staged) if self.has_synced_epoch() => Ok(staged),
+            // A crash could still undo the raise of the epoch, and the replica would accept stale senders again.
             Ok(Staged { reply, .. }) => Ok(Staged { reply, durability: Durability::Synced }),
-            // The checks report any other epoch as `Behind`. Here it turns out which side is.
+            // The checks report any other epoch as `Behind`. If the sender's is the older one, the sender is stale.
             Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
                 Err(Refusal::Stale { topology: self.topology() })
             }
@@ -269,6 +280,7 @@ impl Replica {
         self.store.sync()?;
         // With an even value the raise was not staged yet, so this sync may have missed it.
         if raised % 2 == 1 {
+            // The exchange fails if another raise has begun since. That raise needs a sync of its own.
             let _ = self.unsynced_raise.compare_exchange(raised, 0, Ordering::AcqRel, Ordering::Acquire);
         }
         Ok(())
@@ -303,6 +315,7 @@ impl Replica {
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
+
         let result = match origin {
             Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,
             Origin::ReadRepair => self.store.absorb(epoch, key, entry)?,
@@ -320,15 +333,22 @@ impl Replica {
         if topology.epoch() <= self.store.epoch() {
             return Ok(());
         }
-        let (known, had_foreign_data) = (self.topology.load(), self.has_foreign_data());
+
+        let known = self.topology.load();
+        let had_foreign_data = self.has_foreign_data();
+        // Foreign data may be the only copy, so a replica that has some discards nothing.
         let discard = if had_foreign_data { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
         let may_have_foreign_data = had_foreign_data || has_missed(&known, topology);
         self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
+
+        // The order matters. The raise is marked first, so that no reply of the new epoch leaves before its sync.
+        // The topology comes before the store's epoch, so that a sender that the store refuses gets the new topology.
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
         self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, topology.record().cleared_before)?;
         self.unsynced_raise.store(raise + 1, Ordering::Release);
+
         if may_have_foreign_data && topology.stage().is_none() {
             self.look_for_foreign_data();
         }

@@ -9,7 +9,9 @@ impl Node {
     /// Returns the marks that this node knows, its own among them. The runtime may save them for the next start.
     pub fn witness(&self) -> Witness {
         let mut witness = self.witness.clone();
-        self.claim.inspect(|claim| witness.observe(self.id(), self.run, claim.synced));
+        if let Some(claim) = self.claim {
+            witness.observe(self.id(), self.run, claim.synced);
+        }
         witness
     }
 
@@ -33,7 +35,9 @@ impl Node {
     /// Stops voting and serving, because `witness` has seen this node's log further than it is now.
     pub(super) fn on_rolled_back(&mut self, now: &Now, witness: NodeId) {
         // As a new run it drops the answers to what it has asked so far, and a leader repeats what it has confirmed.
-        (self.run, self.claim) = (RunId(self.rng.next_u64()), None);
+        self.run = RunId(self.rng.next_u64());
+        self.claim = None;
+
         // A failed log serves nothing either, and the witness tells the next run again.
         if self.replica.mark_rolled_back().is_ok() {
             self.commits.add(Durability::Synced, None);
@@ -41,7 +45,8 @@ impl Node {
         self.with_agent(now, |agent, now, _, out| agent.on_rolled_back(now, out));
         self.report_health();
         self.emit(NodeEvent::RolledBack { witness });
-        // They may have counted the answers of this node's own replica.
+
+        // The running tasks may have counted the answers of this node's own replica.
         self.time_out_tasks(now);
     }
 }

@@ -43,7 +43,7 @@ impl ClockWatch {
     /// Sets the deadline of a value, unless it has an earlier one, or a newer version has one.
     fn set_deadline(&mut self, key: &Key, version: Version, at: Time) {
         if let Some(&(known, known_at)) = self.deadlines.get(key) {
-            if (known, at) >= (version, known_at) {
+            if known > version || (known == version && known_at <= at) {
                 return;
             }
             self.timers.remove(&(known_at, key.clone()));
@@ -67,23 +67,30 @@ impl Node {
     pub(super) fn watch_clock(&mut self, now: &Now) {
         let ClockWatch { last, steady_since, .. } = self.clock_watch;
         self.clock_watch.last = *now;
+
         let expected = last.shared.plus(now.monotonic.since(last.monotonic));
         if expected.0.abs_diff(now.shared.0) <= MAX_AHEAD.0 {
             return;
         }
+
         self.clock_watch.steady_since = now.shared;
-        if now.shared < expected {
-            // Other coordinators may have issued versions up to that time.
-            self.clock.observe_time(now.shared, expected);
-            for (key, version, expires) in self.replica.store().expiring() {
-                if self.shares_clock && (steady_since..=expected).contains(&version.time) && !is_above_future(version) {
-                    self.clock_watch.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
-                } else {
-                    self.clock_watch.restart_ttl(now, &key, version, expires);
-                }
-            }
-            self.expire_overdue(now);
+        // A step forward needs no deadlines: the wall clock still ends each value, only sooner.
+        if now.shared >= expected {
+            return;
         }
+
+        // Other coordinators may have issued versions up to that time.
+        self.clock.observe_time(now.shared, expected);
+        for (key, version, expires) in self.replica.store().expiring() {
+            let is_age_known =
+                self.shares_clock && (steady_since..=expected).contains(&version.time) && !is_above_future(version);
+            if is_age_known {
+                self.clock_watch.set_deadline(&key, version, now.monotonic.plus(expires.since(expected)));
+            } else {
+                self.clock_watch.restart_ttl(now, &key, version, expires);
+            }
+        }
+        self.expire_overdue(now);
     }
 
     /// Gives deadlines to the values with versions from the future that the log had at the start. O(keys).
@@ -96,14 +103,17 @@ impl Node {
     /// Gives deadlines to the values with versions from the future that a request has brought.
     pub(super) fn watch_new_values(&mut self, now: &Now, request: &Request) {
         let mut watch = |key, entry: &Entry| {
-            entry
-                .expires
-                .into_iter()
-                .for_each(|expires| self.clock_watch.restart_ttl(now, key, entry.version, expires));
+            if let Some(expires) = entry.expires {
+                self.clock_watch.restart_ttl(now, key, entry.version, expires);
+            }
         };
         match request {
             Request::Put { key, entry, .. } => watch(key, entry),
-            Request::Absorb { entries, .. } => entries.iter().for_each(|(key, entry)| watch(key, entry)),
+            Request::Absorb { entries, .. } => {
+                for (key, entry) in entries {
+                    watch(key, entry);
+                }
+            }
             _ => {}
         }
     }

@@ -30,7 +30,7 @@ impl NaiveRing {
         NaiveRing::place(&claims, copies)
     }
 
-    /// A circle of given tokens: of two claims to one, the smaller label's holds.
+    /// Places the given tokens. If two members claim the same token, the smaller label gets it.
     pub(super) fn place(claims: &[(u64, &Member)], copies: u8) -> NaiveRing {
         let mut held: BTreeMap<u64, &Member> = BTreeMap::new();
         for (token, claimant) in claims {
@@ -39,12 +39,13 @@ impl NaiveRing {
                 *holder = claimant;
             }
         }
+
         let circle: Vec<_> = held.into_iter().map(|(token, holder)| (token, holder.id)).collect();
         let nodes: BTreeSet<NodeId> = circle.iter().map(|(_, node)| *node).collect();
         NaiveRing { circle, copies: nodes.len().min(usize::from(copies).clamp(1, MAX_COPIES)) }
     }
 
-    /// The first distinct nodes at or after `token`, O(tokens).
+    /// Returns the first distinct nodes at or after `token`. Takes O(tokens).
     pub fn owners(&self, token: Token) -> Replicas {
         let start = self.circle.partition_point(|(at, _)| *at < token.0);
         let mut owners = Replicas::NONE;

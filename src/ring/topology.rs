@@ -168,7 +168,8 @@ impl TopologyCache {
     /// Like [`Topology::decode`], but equal bytes share one topology.
     pub fn decode(&mut self, bytes: &[u8]) -> Option<Arc<Topology>> {
         if !self.0.contains_key(bytes) {
-            self.0.insert(bytes.to_vec(), Arc::new(Topology::decode(bytes)?));
+            let topology = Topology::decode(bytes)?;
+            self.0.insert(bytes.to_vec(), Arc::new(topology));
         }
         self.0.get(bytes).cloned()
     }
@@ -252,7 +253,8 @@ impl Topology {
 
     /// Returns the epoch of the first stage of the change under way (stages have consecutive epochs), or else its own.
     pub fn first_epoch(&self) -> Epoch {
-        Epoch(self.epoch().0.saturating_sub(self.stage().map_or(0, |stage| stage as u64)))
+        let earlier_stages = self.stage().map_or(0, |stage| stage as u64);
+        Epoch(self.epoch().0.saturating_sub(earlier_stages))
     }
 
     /// Returns the ranges that the change under way moves, ascending.
@@ -268,6 +270,7 @@ impl Topology {
     /// Returns every node of both rings once, by number. A node whose weight changes appears with its old weight.
     pub fn nodes(&self) -> Vec<Member> {
         let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
+        // The sort is stable, so a node that is in both rings keeps its entry from the ring in force.
         nodes.sort_by_key(|member| member.id);
         nodes.dedup_by_key(|member| member.id);
         nodes
@@ -285,7 +288,8 @@ impl Topology {
 
     /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in preference order.
     pub fn replicas(&self, token: Token) -> &Replicas {
-        self.sets(token).0
+        let (current, _) = self.sets(token);
+        current
     }
 
     /// Returns true if `node` may hold `token`: it is in one of the write plan's sets (RING-6).
@@ -338,9 +342,13 @@ impl Topology {
         // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on the
         // next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
         let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
-        let next = next.filter(|_| self.stage() == Some(Stage::ReadBoth));
-        let next = next.map(|next| Need::at(level, next)).transpose()?;
         let blocking_repair = current.is_majority() && is_next_majority;
+
+        // Before ReadBoth the next owners may still lack data, so a read does not ask them.
+        let next = match next {
+            Some(next) if self.stage() == Some(Stage::ReadBoth) => Some(Need::at(level, next)?),
+            _ => None,
+        };
         Ok(ReadPlan { epoch: self.epoch(), current, next, blocking_repair })
     }
 
@@ -350,9 +358,11 @@ impl Topology {
         if change.stage == Stage::Retiring {
             return (change.ring.owners(token), None);
         }
+
         let index = change.moves.partition_point(|moved| moved.range.last < token);
         match change.moves.get(index).filter(|moved| moved.range.contains(token)) {
             None => (self.ring.owners(token), None),
+            // A set is empty if its ring has no members. It could never meet a level, so it is left out.
             Some(moved) if moved.old.is_empty() => (&moved.new, None),
             Some(moved) if moved.new.is_empty() => (&moved.old, None),
             Some(moved) => (&moved.old, Some(&moved.new)),
@@ -382,7 +392,7 @@ impl Need {
         if replicas.is_empty() {
             return Err(NoPlan::NoNodes);
         }
-        // A level never needs more than three, or than the replicas there are.
+        // The cast is exact: no level needs more than `MAX_COPIES` answers.
         let need = level.need(replicas.len()) as u8;
         if usize::from(need) > replicas.len() {
             return Err(NoPlan::TooFewReplicas { need, replicas: *replicas });
@@ -424,16 +434,25 @@ impl TopologyRecord {
         let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();
         let labels: BTreeSet<_> = names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
         let rings = [&self.members[..], self.next_members()];
-        let leaves = |node: &NodeId| rings.map(|ring| ring.iter().any(|member| member.id == *node)) == [true, false];
-        (1..=MAX_COPIES).contains(&usize::from(self.copies))
-            && (1..=MAX_VNODES).contains(&self.vnodes)
-            && rings.iter().all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
-            && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes))
-            && names.iter().all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
-            && [numbers.len(), labels.len()] == [names.len(); 2]
-            && self.voters.len() <= MAX_VOTERS
+
+        let has_valid_settings =
+            (1..=MAX_COPIES).contains(&usize::from(self.copies)) && (1..=MAX_VNODES).contains(&self.vnodes);
+        let has_valid_rings = rings.iter().all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
+            && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes));
+        let has_valid_names =
+            names.iter().all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
+                && numbers.len() == names.len()
+                && labels.len() == names.len();
+        let has_valid_voters = self.voters.len() <= MAX_VOTERS
             && self.voters.iter().all(|voter| *voter < self.next_node)
-            && [&self.voters, &self.dead].iter().all(|nodes| nodes.is_sorted_by(|a, b| a < b))
-            && self.dead.iter().all(leaves)
+            && self.voters.is_sorted_by(|a, b| a < b);
+        if !(has_valid_settings && has_valid_rings && has_valid_names && has_valid_voters) {
+            return false;
+        }
+
+        // This comes last, because it searches both rings for each dead node. Their sizes are within the limit by now.
+        let is_in = |ring: &[Member], node: NodeId| ring.iter().any(|member| member.id == node);
+        let leaves = |node: &NodeId| is_in(&self.members, *node) && !is_in(self.next_members(), *node);
+        self.dead.is_sorted_by(|a, b| a < b) && self.dead.iter().all(leaves)
     }
 }

@@ -24,8 +24,11 @@ pub fn stored_key(database: u8, key: &[u8]) -> Option<Vec<u8>> {
 /// Splits a stored key into its database and its name there.
 #[inline]
 pub fn database_of(stored: &[u8]) -> (u8, &[u8]) {
-    // `@db0:` is a prefix only in front of a name that needs it.
-    split_prefix(stored).filter(|(database, key)| *database != 0 || looks_stored(key)).unwrap_or((0, stored))
+    match split_prefix(stored) {
+        // `@db0:` is a prefix only in front of a name that needs it.
+        Some((database, name)) if database != 0 || looks_stored(name) => (database, name),
+        _ => (0, stored),
+    }
 }
 
 /// Returns `true` if `name` begins with the prefix of a database other than 0, after any number of `@db0:`.

@@ -43,6 +43,7 @@ pub fn quoted(bytes: &[u8]) -> String {
 
 /// Returns the beginning of `bytes`, escaped, for a message that has to fit on a line.
 pub fn abbreviated(bytes: &[u8]) -> String {
+    // A character has at most four bytes, so the rest of a long input need not be escaped.
     let mut text = escaped(bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes));
     if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
         text.replace_range(end.., "…");
@@ -55,7 +56,10 @@ pub fn json(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for c in json.chars() {
         if is_unsafe(c) {
-            text.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+            // JSON writes a character above U+FFFF as a UTF-16 surrogate pair.
+            for unit in c.encode_utf16(&mut [0; 2]) {
+                let _ = write!(text, "\\u{unit:04x}");
+            }
         } else {
             text.push(c);
         }

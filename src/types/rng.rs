@@ -46,7 +46,8 @@ impl Rng {
     pub fn next_u64(&mut self) -> u64 {
         let [a, b, c, d] = self.state;
         let result = a.wrapping_add(d).rotate_left(23).wrapping_add(a);
-        let (c, d) = (c ^ a, d ^ b);
+        let c = c ^ a;
+        let d = d ^ b;
         self.state = [a ^ d, b ^ c, c ^ (b << 17), d.rotate_left(45)];
         result
     }
@@ -62,6 +63,8 @@ impl Rng {
         if bound == 0 {
             return 0;
         }
+
+        // Of all 2^64 draws, 2^64 mod `bound` are rejected. Otherwise some results would be more likely than others.
         let unfair = bound.wrapping_neg() % bound;
         loop {
             let wide = u128::from(self.next_u64()) * u128::from(bound);

@@ -12,15 +12,21 @@ use crate::types::{NodeId, TokenRange};
 pub(super) fn dropped_ranges(node: NodeId, known: &Topology, next: &Topology) -> Vec<TokenRange> {
     let was_copying = matches!(known.stage(), Some(Stage::Fencing | Stage::Copying));
     let is_aborted = was_copying && next.stage().is_none() && known.record().members == next.record().members;
+    if !is_aborted {
+        return Vec::new();
+    }
+
     let gains = known.moves().iter().filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
-    gains.filter(|_| is_aborted).map(|moved| moved.range).collect()
+    gains.map(|moved| moved.range).collect()
 }
 
 /// Returns `true` if a node that goes from `known` to `next` may have foreign data: a change has completed in between,
 /// or the running change did not start from `known`. A node that was in no ring yet has missed nothing.
 pub(super) fn has_missed(known: &Topology, next: &Topology) -> bool {
+    if known.record().members.is_empty() {
+        return false;
+    }
     match next.stage() {
-        _ if known.record().members.is_empty() => false,
         Some(_) => known.epoch().next() < next.first_epoch(),
         None => rings(known).any(|ring| !ring.is_empty() && ring != next.record().members),
     }

@@ -11,8 +11,10 @@ use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 impl Replica {
     /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch for each key.
     pub(super) fn transfer(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
-        let (epoch, store) = (request.epoch(), &self.store);
+        let epoch = request.epoch();
         check_epoch(epoch, self.topology_epoch())?;
+
+        let store = &self.store;
         let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
         match request {
             // A replica that has lost data is no donor, and no longer equals the replicas that it was compared with.
@@ -26,7 +28,9 @@ impl Replica {
             Request::Drop { deleted, .. } => {
                 let mut dropped = 0;
                 for (key, floor) in deleted {
-                    dropped += u64::from(store.drop_deleted(epoch, key, *floor)?.is_some());
+                    if store.drop_deleted(epoch, key, *floor)?.is_some() {
+                        dropped += 1;
+                    }
                 }
                 return synced(Reply::Dropped { dropped });
             }
@@ -35,8 +39,12 @@ impl Replica {
                 return synced(Reply::Digests { digests: store.digests(groups, now), now });
             }
             Request::Expire { by, .. } => store.expire(epoch, *by)?,
-            Request::Promise { ranges, version, .. } => _ = store.promise(epoch, ranges, *version)?,
-            Request::RaiseFloor { ranges, version, .. } => _ = store.raise_floor(epoch, ranges, *version)?,
+            Request::Promise { ranges, version, .. } => {
+                store.promise(epoch, ranges, *version)?;
+            }
+            Request::RaiseFloor { ranges, version, .. } => {
+                store.raise_floor(epoch, ranges, *version)?;
+            }
             Request::Sync { floors, .. } => {
                 // A floor says that a missing key was deleted, so this run must have all pages. The node has checked that
                 // it is the run that they went to.
@@ -64,6 +72,7 @@ impl Replica {
             let (versions, more) = self.store.versions(ranges, after, self.limits.page_keys);
             return Ok(Staged::after(None, Reply::Versions { versions, more }));
         }
+
         let (entries, more) = self.store.entries(ranges, after, self.limits.page_keys, self.limits.page_bytes)?;
         // The receiver of a range needs its floor before any of its entries.
         let floors = if after.is_none() { self.store.floors(ranges) } else { Vec::new() };
@@ -79,50 +88,70 @@ impl Replica {
         if !floors.is_empty() {
             self.store.inherit(epoch, floors)?;
         }
-        let (mut arrived, mut fresh, mut bytes, mut fresh_bytes, mut applied, mut last) = (0, 0, 0, 0, 0, None);
+
+        let mut applied = 0;
+        let mut arrived = 0;
+        let mut bytes = 0;
+        let mut fresh = 0;
+        let mut fresh_bytes = 0;
+        let mut last_position = None;
         for (key, entry) in page {
             self.check_replica(epoch, key)?;
-            let (position, is_applied, is_fresh) = match self.store.absorb(epoch, key, entry) {
-                Ok(PutResult::Applied { position, known }) => (Some(position), true, !known),
-                Ok(PutResult::Superseded { staged, .. }) => (staged, false, false),
+            let (position, is_fresh) = match self.store.absorb(epoch, key, entry) {
+                Ok(PutResult::Applied { position, known }) => {
+                    applied += 1;
+                    (Some(position), !known)
+                }
+                // The entry that supersedes it may not be committed yet. The reply waits for that one too.
+                Ok(PutResult::Superseded { staged, .. }) => (staged, false),
                 // The key was deleted here and its tombstone collected, which the donor has missed.
                 Err(StoreRefusal::BelowFloor(_)) => continue,
                 Err(refusal) => return Err(refusal.into()),
             };
-            (last, applied) = (last.max(position), applied + u64::from(is_applied));
+            last_position = last_position.max(position);
+
             // An expired value counts too, because clocks disagree about expiry.
             let Some(value) = &entry.value else { continue };
             let size = (key.bytes().len() + value.len()) as u64;
-            (arrived, bytes) = (arrived + 1, bytes + size);
+            arrived += 1;
+            bytes += size;
             if is_fresh {
-                (fresh, fresh_bytes) = (fresh + 1, fresh_bytes + size);
+                fresh += 1;
+                fresh_bytes += size;
             }
         }
+
         let reply = Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied };
-        Ok(if floors.is_empty() {
-            Staged::after(last, reply)
+        if floors.is_empty() {
+            Ok(Staged::after(last_position, reply))
         } else {
-            Staged { reply, durability: Durability::Synced }
-        })
+            Ok(Staged { reply, durability: Durability::Synced })
+        }
     }
 
     pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
-        let (mut keys, mut deleted, mut last) = (Vec::new(), Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut deleted = Vec::new();
+        let mut last_position = None;
         for (key, version) in versions {
             let lacks = self.store.lacks(epoch, key, *version)?;
-            last = last.max(lacks.staged);
+            // An entry that the reply confirms may not be committed yet, so the reply waits for it.
+            last_position = last_position.max(lacks.staged);
             if lacks.found {
                 keys.push(key.clone());
             } else if *version <= lacks.floor && !self.is_recovering() {
                 deleted.push((key.clone(), lacks.floor));
             }
         }
-        Ok(Staged::after(last, Reply::Missing { keys, deleted }))
+        Ok(Staged::after(last_position, Reply::Missing { keys, deleted }))
     }
 
     /// Returns the floor that proves that this version of `key` was deleted. A recovering replica proves nothing.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
-        let lookup = self.store.version(self.store.epoch(), key).ok().filter(|_| !self.is_recovering())?;
-        Some(lookup.floor).filter(|floor| version <= *floor)
+        let lookup = self.store.version(self.store.epoch(), key).ok()?;
+        if self.is_recovering() {
+            return None;
+        }
+        (version <= lookup.floor).then_some(lookup.floor)
     }
 }

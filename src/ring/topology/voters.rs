@@ -32,22 +32,34 @@ impl TopologyRecord {
         let staying = self.next_members().iter().map(|member| member.id);
         let eligible: Vec<NodeId> = staying.filter(|node| !has_lost_vote(*node)).collect();
         let wanted = wanted(eligible.len());
+
         let mut next: Vec<NodeId> = self.voters.iter().copied().filter(|voter| eligible.contains(voter)).collect();
         // If some must go, those that are down go first.
         next.sort_unstable_by_key(|voter| (!is_alive(*voter), *voter));
         next.truncate(wanted);
+
         let members = self.members.iter().map(|member| member.id);
         let mut joining: Vec<NodeId> =
             members.filter(|node| eligible.contains(node) && !self.voters.contains(node) && is_alive(*node)).collect();
         joining.sort_unstable();
         joining.truncate(wanted - next.len());
-        if (next.len() + joining.len()).is_multiple_of(2) && joining.pop().is_none() {
-            next.pop();
+
+        // Too few live candidates can leave an even count. A newcomer is left out first, and only then a voter.
+        if (next.len() + joining.len()).is_multiple_of(2) {
+            if joining.is_empty() {
+                next.pop();
+            } else {
+                joining.pop();
+            }
         }
         next.append(&mut joining);
         next.sort_unstable();
-        // The last voter stays until there is another: nobody could ever vote again.
-        (!next.is_empty() && !self.voters.is_empty() && next != self.voters).then_some(next)
+
+        // The last voter stays until there is another. Otherwise nobody could ever vote again.
+        if next.is_empty() || self.voters.is_empty() || next == self.voters {
+            return None;
+        }
+        Some(next)
     }
 }
 

@@ -23,7 +23,10 @@ pub fn random() -> u64 {
 /// Parses a UUID other than zero.
 fn parse(text: &str) -> Option<u128> {
     let digits = text.trim().replace('-', "");
-    u128::from_str_radix(&digits, 16).ok().filter(|boot| digits.len() == UUID_DIGITS && *boot != 0)
+    if digits.len() != UUID_DIGITS {
+        return None;
+    }
+    u128::from_str_radix(&digits, 16).ok().filter(|boot| *boot != 0)
 }
 
 /// Returns an id that no other opening has.

@@ -23,7 +23,8 @@ pub struct ProcessClock {
 impl Default for ProcessClock {
     fn default() -> ProcessClock {
         // In this order, for the reason that `now_at` gives.
-        let (started, monotonic) = (wall_clock(), MonotonicClock::start());
+        let started = wall_clock();
+        let monotonic = MonotonicClock::start();
         ProcessClock { last: AtomicU64::new(0), monotonic, started: AtomicU64::new(started.0) }
     }
 }
@@ -43,7 +44,8 @@ impl ProcessClock {
     pub fn version(&self) -> Version {
         let wall = wall_clock();
         // The second clock is read only if the first was set back: this is the path of every write.
-        self.version_at(if self.last_time().since(wall) > JITTER { self.now() } else { wall })
+        let is_set_back = self.last_time().since(wall) > JITTER;
+        self.version_at(if is_set_back { self.now() } else { wall })
     }
 
     /// Takes note of a version from a log or a reply, so that later versions are above it.
@@ -56,7 +58,7 @@ impl ProcessClock {
             version.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
         };
         self.last.fetch_max(seen, Ordering::Relaxed);
-        // Time goes on from there.
+        // Reading the clock moves `started` up to a version that is ahead, so that time goes on from there.
         self.now();
     }
 
@@ -67,9 +69,12 @@ impl ProcessClock {
         // step of the wall clock, and move this clock ahead for good.
         let elapsed = read_elapsed();
         let steady = Time(self.started.load(Ordering::Relaxed)).plus(elapsed);
+
+        // The wall clock has jumped ahead, or a version was ahead. Steady time continues from there.
         if known.since(steady) > JITTER {
             self.started.fetch_max(known.since(elapsed).0, Ordering::Relaxed);
         }
+        // The wall clock is behind, for example after a step back. Only steady time keeps TTLs running then.
         if steady.since(wall) > JITTER { known.max(steady) } else { known }
     }
 
@@ -87,8 +92,9 @@ impl ProcessClock {
         let after = |last: u64| wall.max(last.saturating_add(1));
         // Relaxed is enough: all updates of one word have one order, and a thread that hears of another's write has
         // synchronised with it by other means.
-        let (Ok(last) | Err(last)) =
-            self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
+        let updated = self.last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(after(last)));
+        // The update never fails, and returns the word from before it.
+        let (Ok(last) | Err(last)) = updated;
         let word = after(last);
         Version { time: Time(word >> COUNTER_BITS), coordinator: COORDINATOR, counter: (word & COUNTER_MAX) as u32 }
     }
