@@ -165,7 +165,9 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get_shared(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
-        Ok(self.try_inner()?.get(Key::new(key.as_ref())?)?.and_then(|entry| entry.value))
+        let inner = self.try_inner()?;
+        let entry = inner.get(Key::new(key.as_ref())?)?;
+        Ok(entry.and_then(|entry| entry.value))
     }
 
     /// Returns true if `key` has a value.
@@ -257,6 +259,9 @@ impl KeyValueStore {
         let key = Key::new(key)?;
         let inner = self.try_inner()?;
         let value = inner.check_value(value)?;
+
+        // The stripe keeps this write out of an update of the key. It is taken before the version, because garbage
+        // collection waits on the stripes for all writes that have an older version.
         let _shared = inner.stripes.share(key.token());
         Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }
@@ -276,7 +281,7 @@ impl fmt::Debug for KeyValueStore {
     }
 }
 
-/// Converts a lifetime to the store's unit. One that is too long for it never ends.
+/// Converts a TTL to the store's unit. One that is too long for it never ends.
 fn micros(ttl: Duration) -> Time {
     Time(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX))
 }

@@ -58,10 +58,13 @@ impl KeyValueStore {
         let inner = self.try_inner()?;
         let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
         let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
+
         for chunk in pairs.chunks(CHUNK) {
             let _shared = inner.stripes.share_each(chunk.iter().map(|(key, _)| key.token()));
             let puts = chunk.iter().map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
-            inner.put_all(puts, |op| inner.stored(op)).into_iter().collect::<Result<(), _>>()?;
+            for stored in inner.put_all(puts, |op| inner.stored(op)) {
+                stored?;
+            }
         }
         Ok(())
     }
@@ -83,14 +86,21 @@ impl KeyValueStore {
     /// ```
     pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
         let inner = self.try_inner()?;
+        // The set drops repeated keys, which would be counted twice.
         let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+
         let mut removed = 0;
         for chunk in Vec::from_iter(keys).chunks(CHUNK) {
+            // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
             let old = inner.get_all(chunk, |op| inner.visible(op)).into_iter().collect::<Result<Vec<_>, _>>()?;
-            let puts =
-                chunk.iter().zip(&old).filter_map(|(key, old)| Some((key.clone(), inner.removal(old.is_some())?)));
-            inner.put_all(puts, |op| inner.stored(op)).into_iter().collect::<Result<(), _>>()?;
+            let puts = chunk.iter().zip(&old).filter_map(|(key, old)| {
+                let tombstone = inner.removal(old.is_some())?;
+                Some((key.clone(), tombstone))
+            });
+            for stored in inner.put_all(puts, |op| inner.stored(op)) {
+                stored?;
+            }
             removed += old.iter().flatten().count();
         }
         Ok(removed)
@@ -111,8 +121,15 @@ impl KeyValueStore {
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
         let inner = self.try_inner()?;
         let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
-        let entries = keys.chunks(CHUNK).flat_map(|chunk| inner.get_all(chunk, |op| inner.visible(op)));
-        entries.map(|entry| Ok(entry?.and_then(|entry| entry.value).map(|value| value.to_vec()))).collect()
+
+        let mut values = Vec::new();
+        for chunk in keys.chunks(CHUNK) {
+            for found in inner.get_all(chunk, |op| inner.visible(op)) {
+                let value = found?.and_then(|entry| entry.value);
+                values.push(value.map(|value| value.to_vec()));
+            }
+        }
+        Ok(values)
     }
 }
 

@@ -171,20 +171,24 @@ impl Builder {
         let Builder { mut settings, directory, tokens, copies } = self;
         settings.tokens = tokens.unwrap_or(settings.tokens);
         settings.copies = copies.unwrap_or(settings.copies);
-        for (setting, given, most) in [
+
+        let limits = [
             ("tokens", settings.tokens.into(), MAX_VNODES.into()),
             ("copies", settings.copies.into(), MAX_COPIES),
             ("max_value", settings.max_value, MAX_VALUE_CAP),
-        ] {
+        ];
+        for (setting, given, most) in limits {
             if !(1..=most).contains(&given) {
                 return Err(ClusterError::Setting { setting, given, least: 1, most }.into());
             }
         }
-        Ok(KeyValueStore::start(match directory {
+
+        let inner = match directory {
             None => open::in_memory(settings),
             Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
             Some(path) => open::on_disk(&path, settings, (copies, tokens))?,
-        }))
+        };
+        Ok(KeyValueStore::start(inner))
     }
 }
 

@@ -40,8 +40,12 @@ pub struct InlineDriver {
 impl InlineDriver {
     /// Returns a driver at `topology`, without nodes.
     pub fn new(topology: Arc<Topology>) -> InlineDriver {
-        let (topology, nodes) = (ArcSwap::from(topology), ArcSwap::from_pointee(NodeTable::default()));
-        InlineDriver { topology, nodes, clock: ProcessClock::new(), missed: AtomicU64::new(0) }
+        InlineDriver {
+            topology: ArcSwap::from(topology),
+            nodes: ArcSwap::from_pointee(NodeTable::default()),
+            clock: ProcessClock::new(),
+            missed: AtomicU64::new(0),
+        }
     }
 
     /// Returns the topology that new operations plan with.
@@ -76,7 +80,8 @@ impl InlineDriver {
 
     /// Makes a replica unreachable, and returns it. Call it after a topology without the replica is published.
     pub fn withdraw(&self, node: NodeId) -> Option<Arc<Replica>> {
-        self.nodes.rcu(|nodes| nodes.with_replica(node, None)).get(node).cloned()
+        let before = self.nodes.rcu(|nodes| nodes.with_replica(node, None));
+        before.get(node).cloned()
     }
 
     /// Runs all operations to their end. They share one commit per round of each log that they touch.
@@ -95,7 +100,8 @@ impl InlineDriver {
     ) -> Vec<T> {
         let mut round = CommitRound::new(self);
         let mut results = Vec::with_capacity(starts.size_hint().0);
-        let (mut ops, mut unplanned) = (Vec::with_capacity(WINDOW), None);
+        let mut ops = Vec::with_capacity(WINDOW);
+        let mut unplanned = None;
         while unplanned.is_none() {
             let first = ops.len();
             for start in starts.by_ref().take(WINDOW) {
@@ -110,18 +116,22 @@ impl InlineDriver {
             if ops.len() == first {
                 break;
             }
+
             prefetch_values(&round.nodes, &ops[first..]);
             for (index, op) in ops.iter_mut().enumerate().skip(first) {
                 self.advance(index, op, &mut round);
             }
+            // A reply that is held back names its operation by its index, so `ops` is cleared only if there is none.
             if round.is_empty() {
                 results.extend(ops.iter_mut().map(|op| finish(Ok(op))));
                 ops.clear();
             }
         }
+
         self.settle(&mut ops, round);
         results.extend(ops.iter_mut().map(|op| finish(Ok(op))));
         if let Some(no_plan) = unplanned {
+            // One result for the operation without a plan, and one for each after it.
             results.extend((0..=starts.count()).map(|_| finish(Err(no_plan))));
         }
         results
@@ -146,7 +156,9 @@ impl InlineDriver {
 #[inline]
 fn prefetch(nodes: &NodeTable, key: &Key, need: &Need, asked: usize) {
     for node in need.replicas.as_slice().iter().take(asked) {
-        nodes.get(*node).inspect(|replica| replica.store().prefetch(key));
+        if let Some(replica) = nodes.get(*node) {
+            replica.store().prefetch(key);
+        }
     }
 }
 
@@ -159,7 +171,9 @@ fn prefetch_values(nodes: &NodeTable, ops: &[RunningOp]) {
         *place = store(op).map_or(CacheIndex::NONE, |store| store.prefetch_cached(op.key()));
     }
     for (op, place) in ops.iter().zip(places) {
-        store(op).inspect(|store| store.prefetch_value(op.key(), place));
+        if let Some(store) = store(op) {
+            store.prefetch_value(op.key(), place);
+        }
     }
 }
 

@@ -95,8 +95,11 @@ impl StoreInner {
 
     /// Copies a value. Fails with E131 if it is too large.
     pub fn check_value(&self, value: &[u8]) -> Result<Value, Error> {
-        let (len, max) = (value.len(), self.settings.max_value);
-        if len > max { Err(LimitError::Value { len, max }.into()) } else { Ok(Value::from(value)) }
+        let max = self.settings.max_value;
+        if value.len() > max {
+            return Err(LimitError::Value { len: value.len(), max }.into());
+        }
+        Ok(Value::from(value))
     }
 
     /// Returns an entry whose version is above all earlier ones.
@@ -173,15 +176,21 @@ impl StoreInner {
 
     /// Syncs every log, whatever the policy. Tries all of them, and returns the first error.
     pub fn sync(&self) -> Result<(), StorageError> {
-        self.driver.nodes().iter().map(|replica| replica.store().sync()).fold(Ok(()), Result::and)
+        let mut synced: Result<(), StorageError> = Ok(());
+        for replica in self.driver.nodes().iter() {
+            synced = synced.and(replica.store().sync());
+        }
+        synced
     }
 }
 
 impl Drop for StoreInner {
     fn drop(&mut self) {
+        // A fork must not write to the files, which its parent still uses.
         if !self.owner.is_current() {
             return;
         }
+
         let now = self.now();
         let may_sync = self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
         for store in self.driver.nodes().iter().map(|replica| replica.store()) {
@@ -194,9 +203,14 @@ impl Drop for StoreInner {
             if store.boot() == self.settings.boot {
                 // A log that ends with this record lacks nothing, synced or not.
                 let ended = store.log_boot(None);
-                let _ = if may_sync { store.sync() } else { ended.map_or(Ok(()), |end| store.commit(end)) };
+                if may_sync {
+                    let _ = store.sync();
+                } else if let Ok(end) = ended {
+                    let _ = store.commit(end);
+                }
             }
         }
+
         // An opening that fails before it has compared all logs with their marks leaves no servers.
         if may_sync && self.driver.nodes().iter().next().is_some() {
             self.save_marks();

@@ -79,7 +79,7 @@ impl KeyValueStore {
 
     /// Returns the number of keys that have a value. Writes of other threads meanwhile may or may not be counted.
     ///
-    /// It looks at each key the first time, after the servers have changed, and while any key has a lifetime. Otherwise it
+    /// It looks at each key the first time, after the servers have changed, and while any key has a TTL. Otherwise it
     /// takes microseconds.
     ///
     /// ```
@@ -128,11 +128,14 @@ impl KeyValueStore {
         let Some(replica) = member.and_then(|member| nodes.get(member.id)) else {
             return Err(ClusterError::UnknownNode { label: label.to_owned(), known: self.servers() }.into());
         };
+
         let mut keys: Vec<Vec<u8>> = Vec::new();
-        let see = |key: &Key, version, visible: bool| {
-            keys.extend((visible && version > topology.record().cleared_before).then(|| key.bytes().to_vec()));
-        };
-        replica.store().visit(TokenRange::ALL, inner.now(), see);
+        replica.store().visit(TokenRange::ALL, inner.now(), |key, version, visible| {
+            // The server may not have heard of a clear yet.
+            if visible && version > topology.record().cleared_before {
+                keys.push(key.bytes().to_vec());
+            }
+        });
         keys.sort_unstable();
         Ok(keys)
     }
@@ -140,7 +143,9 @@ impl KeyValueStore {
     /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let mut scan = MergedScan::new(self.inner(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
-        (scan.by_ref().take(limit).map(|(newest, _)| newest).collect(), scan.next().is_some())
+        let page = scan.by_ref().take(limit).map(|(newest, _)| newest).collect();
+        let more = scan.next().is_some();
+        (page, more)
     }
 }
 
@@ -153,15 +158,18 @@ impl Iterator for Iter {
                 if !self.more {
                     return None;
                 }
+                // In a fork `list` would panic. The iterator gives the error once, and then ends.
                 if let Err(error) = self.store.try_inner() {
                     self.more = false;
                     return Some(Err(error.into()));
                 }
                 let (page, more) = self.store.list(self.last.as_ref(), PAGE);
                 self.last = page.last().map(|listed| listed.key.clone());
-                (self.page, self.more) = (page.into_iter(), more);
+                self.page = page.into_iter();
+                self.more = more;
                 continue;
             };
+
             if !visible || !key.bytes().starts_with(&self.prefix) {
                 continue;
             }
@@ -174,19 +182,29 @@ impl Iterator for Iter {
 }
 
 /// Counts the keys with a visible value. Once a count has found all copies in place, later ones only add up the servers'
-/// totals, until the ring changes, a server fails or a key gets a lifetime.
+/// totals, until the ring changes, a server fails or a key gets a TTL.
 pub fn count(inner: &StoreInner) -> u64 {
     let totals = ValueTotals::of(inner);
-    if let Some(totals) = totals.filter(|totals| inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0) {
+    if let Some(totals) = totals
+        && inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0
+    {
+        // A write under way may have reached only some of its servers. Rounding up counts its key.
         return totals.values.div_ceil(totals.copies);
     }
-    let (mut keys, mut in_place) = (0, totals);
+
+    let mut keys = 0_u64;
+    let mut has_all_copies = true;
     each_key(inner, |_, holders| {
         keys += 1;
-        in_place = in_place.filter(|totals| holders.len() as u64 == totals.copies);
+        has_all_copies &= totals.is_some_and(|totals| holders.len() as u64 == totals.copies);
     });
-    // The servers hold more values than that if one of them has a value that is no longer the newest of its key.
-    if let Some(totals) = in_place.filter(|totals| keys > 0 && totals.values == keys * totals.copies)
+
+    // The total is higher than `keys * copies` if a server still has a value of a deleted key. The totals are read
+    // again, because a write or a ring change may have come during the count.
+    if let Some(totals) = totals
+        && has_all_copies
+        && keys > 0
+        && totals.values == keys * totals.copies
         && ValueTotals::of(inner) == Some(totals)
     {
         inner.complete_at.store(totals.epoch.0, Ordering::Relaxed);
@@ -206,18 +224,26 @@ struct ValueTotals {
 impl ValueTotals {
     /// Returns `None` while a write may miss one of its servers, and while keys may expire.
     fn of(inner: &StoreInner) -> Option<ValueTotals> {
-        let (topology, nodes) = (inner.driver.topology(), inner.driver.nodes());
-        let (epoch, servers) = (topology.epoch(), topology.record().members.len());
+        let topology = inner.driver.topology();
+        let nodes = inner.driver.nodes();
+        let epoch = topology.epoch();
+        let servers = topology.record().members.len();
         if topology.stage().is_some() || nodes.iter().count() != servers {
             return None;
         }
-        let values = nodes.iter().map(|replica| {
-            let (store, stats) = (replica.store(), replica.store().stats());
+
+        let mut values = 0;
+        for replica in nodes.iter() {
+            let store = replica.store();
+            let stats = store.stats();
             let is_steady = store.epoch() == epoch && store.failure().is_none();
-            (is_steady && stats.databases.iter().all(|(_, count)| count.expiring == 0)).then_some(stats.keys)
-        });
+            if !is_steady || stats.databases.iter().any(|(_, count)| count.expiring > 0) {
+                return None;
+            }
+            values += stats.keys;
+        }
         let copies = servers.min(usize::from(inner.settings.copies)).max(1) as u64;
-        Some(ValueTotals { epoch, values: values.sum::<Option<u64>>()?, copies })
+        Some(ValueTotals { epoch, values, copies })
     }
 }
 
@@ -225,9 +251,8 @@ impl ValueTotals {
 /// arbitrary, which is much faster than a [`MergedScan`]. Two keys with the same 64-bit token count as one.
 pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
-    // By token: the newest version, whether it is visible, and the nodes that hold a value. The top bits are the same
-    // within a slice, so the map's hash is rotated by 32 bits.
-    let mut keys = HashMap::<Token, ((Version, bool), NodeList), ByToken<32>>::default();
+    // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
+    let mut keys = HashMap::<Token, KeySummary, ByToken<32>>::default();
     // A slice has the tokens of one shard of a server's table, which fit into the processor's caches.
     for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
         let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
@@ -239,10 +264,14 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
                 replica.store().visit(slice, now, |key, version, visible| {
                     // A server may not have heard of a clear yet.
                     let visible = visible && version > topology.record().cleared_before;
-                    let (newest, holders) = keys.entry(key.token()).or_insert(((version, visible), NodeList::NONE));
-                    *newest = (version, visible).max(*newest);
+                    let summary =
+                        keys.entry(key.token()).or_insert(KeySummary { version, visible, holders: NodeList::NONE });
+                    if (version, visible) > (summary.version, summary.visible) {
+                        summary.version = version;
+                        summary.visible = visible;
+                    }
                     if visible {
-                        holders.push(replica.id());
+                        summary.holders.push(replica.id());
                     }
                 });
             }
@@ -250,10 +279,21 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
                 break;
             }
         }
-        for (token, (_, holders)) in keys.iter().filter(|(_, ((_, visible), _))| *visible) {
-            see(*token, holders.as_slice());
+
+        for (token, summary) in keys.iter().filter(|(_, summary)| summary.visible) {
+            see(*token, summary.holders.as_slice());
         }
     }
+}
+
+/// The state of one key on all servers together.
+struct KeySummary {
+    /// The newest version.
+    version: Version,
+    /// True if that version has a visible value.
+    visible: bool,
+    /// The servers that hold a value, of any version.
+    holders: NodeList,
 }
 
 /// Iterates over the keys of all servers, in (token, key) order. Gives each key once, with its newest version and
@@ -280,7 +320,9 @@ struct ReplicaScan {
 impl<'a> MergedScan<'a> {
     /// Scans the keys in `range` after `last`. The caller expects to take about `wanted` of them.
     pub fn new(inner: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> MergedScan<'a> {
-        let (page_size, now, topology) = (wanted.clamp(1, PAGE), inner.now(), inner.topology());
+        let page_size = wanted.clamp(1, PAGE);
+        let now = inner.now();
+        let topology = inner.topology();
         let nodes = inner.driver.nodes();
         let start = |replica| ReplicaScan { replica: Arc::clone(replica), page: VecDeque::new(), more: true };
         MergedScan { inner, range, page_size, now, last, topology, replicas: nodes.iter().map(start).collect() }
@@ -292,8 +334,12 @@ impl<'a> MergedScan<'a> {
             let (mut page, more) =
                 scan.replica.store().list(&[self.range], self.last.as_ref(), self.page_size, self.now);
             // A server may not have heard of a clear yet.
-            page.iter_mut().for_each(|listed| listed.visible &= listed.version > self.topology.record().cleared_before);
-            (scan.page, scan.more) = (page.into(), more);
+            for listed in &mut page {
+                listed.visible &= listed.version > self.topology.record().cleared_before;
+            }
+            scan.page = page.into();
+            scan.more = more;
+
             // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner, and
             // from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
@@ -309,12 +355,20 @@ impl Iterator for MergedScan<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.fill();
-        let key = self.replicas.iter().filter_map(|scan| scan.page.front()).map(|listed| &listed.key).min()?.clone();
-        let (mut newest, mut holders) = (None::<KeyListing>, Vec::new());
+        // Each page is sorted, so the next key is at the front of every page that has it.
+        let fronts = self.replicas.iter().filter_map(|scan| scan.page.front());
+        let key = fronts.map(|listed| &listed.key).min()?.clone();
+
+        let mut newest: Option<KeyListing> = None;
+        let mut holders = Vec::new();
         for scan in &mut self.replicas {
             let Some(listed) = scan.page.pop_front_if(|listed| listed.key == key) else { continue };
-            holders.extend(listed.visible.then(|| scan.replica.id()));
-            newest = newest.filter(|newest| newest.version >= listed.version).or(Some(listed));
+            if listed.visible {
+                holders.push(scan.replica.id());
+            }
+            if newest.as_ref().is_none_or(|newest| newest.version < listed.version) {
+                newest = Some(listed);
+            }
         }
         self.last = Some(key);
         Some((newest?, holders))

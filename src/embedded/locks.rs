@@ -54,7 +54,10 @@ impl LockStripes {
 
     /// Waits for all writes that have begun. New ones go on meanwhile.
     pub fn wait_for_writes(&self) {
-        (0..STRIPES as u64).for_each(|stripe| drop(self.own(Token(stripe))));
+        for stripe in 0..STRIPES as u64 {
+            // The lock is granted only after the writes that share the stripe have ended.
+            drop(self.own(Token(stripe)));
+        }
     }
 }
 
@@ -90,15 +93,18 @@ impl RingLock {
     /// Waits until no other thread has the right.
     pub fn wait(&self) -> RingGuard<'_> {
         check_may_wait();
-        let _caller = Some(self.callers.lock().unwrap_or_else(PoisonError::into_inner));
-        RingGuard { _ring: self.ring.lock().unwrap_or_else(PoisonError::into_inner), _caller }
+        let caller = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
+        RingGuard { _ring: ring, _caller: Some(caller) }
     }
 
     /// Returns `None` while another caller has the right.
     pub fn try_lock(&self) -> Option<RingGuard<'_>> {
         check_may_wait();
-        let _caller = Some(try_lock(&self.callers)?);
-        Some(RingGuard { _ring: self.ring.lock().unwrap_or_else(PoisonError::into_inner), _caller })
+        let caller = try_lock(&self.callers)?;
+        // Only the background repair can hold this lock now. It is no reason to refuse the caller.
+        let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(RingGuard { _ring: ring, _caller: Some(caller) })
     }
 
     /// Takes the right for the background repair. Returns `None` while a caller has it.
@@ -128,7 +134,9 @@ pub fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
             IS_UPDATING.with(|is_updating| is_updating.set(false));
         }
     }
+
     IS_UPDATING.with(|is_updating| is_updating.set(true));
+    // A guard clears the flag even if the closure panics.
     let _end = EndOfUpdate;
     closure()
 }

@@ -36,7 +36,8 @@ impl StoreHandle {
 
     /// Starts a thread that calls `step` every [`INTERVAL`].
     fn spawn(&mut self, mut step: impl FnMut(&StoreInner) + Send + 'static) {
-        let (inner, stopped) = (Arc::downgrade(&self.inner), Arc::clone(&self.stopped));
+        let inner = Arc::downgrade(&self.inner);
+        let stopped = Arc::clone(&self.stopped);
         self.threads.push(thread::spawn(move || {
             // Callers go first if processors are scarce; this thread keeps about a tenth of one. On Linux the call affects
             // only this thread. If it is refused, the thread keeps its priority.
@@ -45,7 +46,10 @@ impl StoreHandle {
             loop {
                 // It may return early. A step that comes too soon finds little to do.
                 thread::park_timeout(INTERVAL);
-                let Some(inner) = Weak::upgrade(&inner).filter(|_| !stopped.load(Ordering::Acquire)) else { return };
+                let Some(inner) = Weak::upgrade(&inner) else { return };
+                if stopped.load(Ordering::Acquire) {
+                    return;
+                }
                 step(&inner);
             }
         }));
@@ -57,8 +61,10 @@ impl Drop for StoreHandle {
         let threads = mem::take(&mut self.threads);
         if !self.inner.owner.is_current() {
             // A fork does not have the threads. It can neither join them nor detach them, as dropping the handles would.
-            return mem::forget(threads);
+            mem::forget(threads);
+            return;
         }
+
         self.stopped.store(true, Ordering::Release);
         for thread in threads {
             thread.thread().unpark();
@@ -72,6 +78,10 @@ impl Drop for StoreHandle {
 fn maintain_logs(inner: &StoreInner) {
     let now = inner.now();
     for replica in inner.driver.nodes().iter() {
-        let _ = (0..MAINTENANCE_STEPS).try_for_each(|_| replica.store().maintain(now));
+        for _ in 0..MAINTENANCE_STEPS {
+            if replica.store().maintain(now).is_err() {
+                break;
+            }
+        }
     }
 }

@@ -1,9 +1,9 @@
 //! Opens a store: in memory, or on a directory, which is recovered first.
 //!
 //! The logs alone say what a directory holds. Each server's log has the last topology that the server adopted. The newest
-//! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's folder
-//! that this topology does not name is left over from a removal or from an unpublished join, and is moved aside. Then each
-//! server hands over what it no longer owns, and gets back what it has lost.
+//! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's
+//! directory that this topology does not name is left over from a removal or from an unpublished join, and is moved
+//! aside. Then each server hands over what it no longer owns, and gets back what it has lost.
 
 use std::path::Path;
 
@@ -39,39 +39,56 @@ pub fn in_memory(settings: StoreSettings) -> StoreInner {
 
 /// Opens and recovers the store in `path`. Copies and tokens that the caller has `set` must be those of the directory.
 pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u16>)) -> Result<StoreInner, Error> {
-    let (copies, vnodes, cluster_uid) = (settings.copies, settings.tokens, boot_id::random());
-    let (directory, labels) = Directory::open(path, &Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid })?;
+    let manifest = Manifest {
+        clock: ClockKind::Wall,
+        copies: settings.copies,
+        vnodes: settings.tokens,
+        cluster_uid: boot_id::random(),
+    };
+    let (directory, labels) = Directory::open(path, &manifest)?;
     directory.refuse_live_node()?;
-    directory.check_flags(set.0, set.1)?;
+    let (given_copies, given_tokens) = set;
+    directory.check_flags(given_copies, given_tokens)?;
     if directory.is_new {
         // The store begins without servers, so there is nothing to wait for.
         directory.finish_creation()?;
     }
+
+    // An existing directory keeps the copies and tokens that it was made with.
     let Manifest { copies, vnodes: tokens, .. } = directory.format;
     let settings = StoreSettings { copies, tokens, boot: Some(boot_id::id()), ..settings };
-    recover(StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory)), &labels)
+    let inner = StoreInner::new(settings, Arc::clone(&directory.disk), Some(directory));
+    recover(inner, &labels)
 }
 
-/// Fills an empty store from the folders `labels`: with the servers, the topology, and the change that was under way.
+/// Fills an empty store from the servers' directories `labels`, and ends the ring change that was under way.
 fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     use StorageError::{BadMerge, Damaged, MissingSegment};
-    let marks = inner.directory.as_ref().map(|directory| directory.read_note(Note::Marks)).transpose()?;
-    let marks = Witness::from_text(&marks.unwrap_or_default());
-    let closed = inner.directory.as_ref().map(Directory::closed_logs).transpose()?.unwrap_or_default();
-    let mut found = StoreRecovery { marks, closed, ..StoreRecovery::default() };
+
+    let mut found = StoreRecovery::default();
+    if let Some(directory) = &inner.directory {
+        found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
+        found.closed = directory.closed_logs()?;
+    }
     for label in labels {
         match found.open(&mut inner, label) {
+            // Only the newest topology tells whether this log is still needed, so the error is kept until then.
             Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
                 found.incomplete.push((label.clone(), error));
             }
             opened => opened?,
         }
     }
+
     let newest = found.topologies.iter().max_by_key(|topology| topology.epoch());
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
     found.refuse_incomplete(&inner, &newest)?;
     found.replace_missing(&mut inner, &newest)?;
-    inner.directory.iter().try_for_each(Directory::forget_closed)?;
+
+    // The logs are about to grow. With the note of the last close still there, a crash would make them look foreign.
+    if let Some(directory) = &inner.directory {
+        directory.forget_closed()?;
+    }
     inner.driver.adopt(Arc::clone(&newest));
     for (label, replica) in found.opened {
         let node = replica.id();
@@ -81,15 +98,22 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         }
     }
     inner.update_manifest();
-    found.orphans.iter().chain(&found.removed).for_each(|label| inner.remove_directory(label));
+    for label in found.orphans.iter().chain(&found.removed) {
+        inner.remove_directory(label);
+    }
+
     let note = match inner.finish_recovery(&newest) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         finished => finished?,
     };
     inner.notes.extend(note);
-    // This process may be killed. The marks must show already that a copy from before it is old.
+
+    // This process may be killed before it saves the marks at its close. A backup from before this opening must still
+    // be detected as rolled back.
     inner.save_marks();
-    inner.notes.extend(inner.directory.iter().flat_map(Directory::finish_recovery));
+    if let Some(directory) = &inner.directory {
+        inner.notes.extend(directory.finish_recovery());
+    }
     Ok(inner)
 }
 
@@ -110,9 +134,10 @@ impl StoreInner {
     }
 
     /// Returns the id in every header of a server's log. It comes from the label, because the server's number is known
-    /// only once the log is read. A folder belongs to one server at a time.
+    /// only once the log is read. A directory belongs to one server at a time.
     pub fn log_uid(&self, label: &str) -> u64 {
-        node_uid(self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid), label, NodeId(0))
+        let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
+        node_uid(cluster_uid, label, NodeId(0))
     }
 
     /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
@@ -120,8 +145,10 @@ impl StoreInner {
         let Some(directory) = &self.directory else { return };
         let mut marks = Witness::default();
         for replica in self.driver.nodes().iter() {
-            // No other process sees these servers, so their runs need not differ.
-            replica.mark().inspect(|mark| marks.observe(replica.id(), RunId(0), *mark));
+            if let Some(mark) = replica.mark() {
+                // No other process sees these servers, so their runs need not differ.
+                marks.observe(replica.id(), RunId(0), mark);
+            }
         }
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
@@ -129,45 +156,64 @@ impl StoreInner {
     /// Notes where the logs end. The store must write nothing afterwards.
     pub fn note_closed(&self) {
         let Some(directory) = &self.directory else { return };
-        let (topology, nodes) = (self.topology(), self.driver.nodes());
-        let logs = nodes.iter().filter_map(|it| Some((topology.label(it.id())?.to_string(), it.synced_state()?)));
+        let topology = self.topology();
+        let nodes = self.driver.nodes();
+        let logs = nodes.iter().filter_map(|replica| {
+            let label = topology.label(replica.id())?.to_string();
+            Some((label, replica.synced_state()?))
+        });
         directory.note_closed(&logs.collect());
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
     fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
-        let (disk, uid) = (Arc::clone(&self.disk), self.log_uid(label));
+        let disk = Arc::clone(&self.disk);
+        let uid = self.log_uid(label);
         Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
     }
 
     /// Records this boot in the replica's log. That must precede the first acknowledged write.
     fn begin_boot(&self, replica: &Replica) -> Result<(), StorageError> {
+        let Some(boot) = self.settings.boot else { return Ok(()) };
         let acknowledges_unsynced = self.settings.sync != SyncPolicy::Always;
-        self.settings.boot.map_or(Ok(()), |boot| replica.begin_boot(boot, acknowledges_unsynced))
+        replica.begin_boot(boot, acknowledges_unsynced)
     }
 
     /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers were
     /// restored.
     fn finish_recovery(&self, topology: &Arc<Topology>) -> Result<Option<String>, Error> {
         // Each server must learn whether it may have lost data, even if another finds the disk full.
-        self.driver.nodes().iter().map(|replica| self.begin_boot(replica)).fold(Ok(()), Result::and)?;
+        let mut logged: Result<(), StorageError> = Ok(());
+        for replica in self.driver.nodes().iter() {
+            logged = logged.and(self.begin_boot(replica));
+        }
+        logged?;
+
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
         let settled = self.settled_topology()?;
         for node in self.servers_where(Replica::has_foreign_data) {
             self.change(&settled, Change::HandOff(node), &mut |_, _| ())?;
         }
-        let (mut restored, mut possible_loss) = (Vec::new(), false);
+
+        let mut restored: Vec<&str> = Vec::new();
+        let mut possible_loss = false;
         for node in self.servers_where(Replica::is_recovering) {
             possible_loss |= self.change(&settled, Change::Restore(node), &mut |_, _| ())?.possible_loss;
-            restored.extend(settled.label(node).map(|label| &**label));
+            if let Some(label) = settled.label(node) {
+                restored.push(label);
+            }
         }
+        if restored.is_empty() {
+            return Ok(None);
+        }
+
         let what = if possible_loss {
             "the last writes may be lost, as after a power loss. All replicas were merged; writes that none of them \
              kept are gone."
         } else {
             "restored the lost writes from the other replicas."
         };
-        Ok((!restored.is_empty()).then(|| format!("note: {}: {what}", restored.join(", "))))
+        Ok(Some(format!("note: {}: {what}", restored.join(", "))))
     }
 
     /// Stops all logs, because their common disk had no room for `file`. Reads need nothing more. Returns the note.
@@ -181,43 +227,49 @@ impl StoreInner {
 
 type OpenedReplica = Result<(Replica, RecoveredState), StorageError>;
 
-/// The servers' folders, sorted by what was found in them.
+/// The servers' directories, sorted by what was found in them.
 #[derive(Default)]
 struct StoreRecovery {
-    /// Every topology met so far. They agree on the number of each label: a label gets a new number only once the folder
-    /// of the old one is gone.
+    /// Every topology met so far. They agree on the number of each label: a label gets a new number only once the
+    /// directory of the old one is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
     /// The synced end that each log is known to have reached.
     marks: Witness,
     closed: ClosedLogs,
     opened: Vec<(String, Replica)>,
-    /// Folders of servers that no topology names. They never joined.
+    /// Directories of servers that no topology names. They never joined.
     orphans: Vec<String>,
-    /// Folders whose removal was interrupted.
+    /// Directories whose removal was interrupted.
     removed: Vec<String>,
-    /// Folders with an incomplete log, from an interrupted removal or from damage.
+    /// Directories with an incomplete log, from an interrupted removal or from damage.
     incomplete: Vec<(String, StorageError)>,
 }
 
 impl StoreRecovery {
-    /// Opens the log in the folder `label`, if it is a server's.
+    /// Opens the log in the directory `label`, if it is a server's.
     fn open(&mut self, inner: &mut StoreInner, label: &str) -> Result<(), StorageError> {
         if Log::is_removed(&*inner.disk, label)? {
             self.removed.push(label.to_owned());
             return Ok(());
         }
-        // Opening a folder without a log would begin a new one, which would pass for sound.
-        let Some(node) = (if Log::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None }) else {
+
+        // Opening a directory without a log would begin a new one, which would pass for sound.
+        let number = if Log::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None };
+        let Some(node) = number else {
             self.orphans.push(label.to_owned());
             return Ok(());
         };
+
         let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
         self.check_origin(label, &replica.topology(), recovered.log.last_sequence, replica.is_recovering())?;
         replica.check_mark(&self.marks, &mut recovered)?;
         inner.notes.extend(recovered.log.note(label).into_iter().chain(recovered.rollback_note(label)));
+
+        // New versions must be above those in the log, even if the machine's clock was set back since.
         let clock = Version { time: recovered.clock, ..Version::ZERO };
         inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
+
         self.topologies.push(replica.topology());
         self.opened.push((label.to_owned(), replica));
         Ok(())
@@ -228,9 +280,13 @@ impl StoreRecovery {
         if let Some(node) = self.find(label) {
             return Ok(Some(node));
         }
-        let (mut last, mut has_lost_data) = (None, false);
+
+        // A replica cannot be opened without its number, so the log is first read on its own.
+        let mut last = None;
+        let mut has_lost_data = false;
         let identity = LogIdentity { directory: label.to_owned(), uid: inner.log_uid(label) };
-        let (disk, options) = (Arc::clone(&inner.disk), inner.settings.store().log);
+        let disk = Arc::clone(&inner.disk);
+        let options = inner.settings.store().log;
         let (_, recovered) = Log::open(disk, identity, options, &mut |_, record| match record.body {
             RecordBody::Topology { encoded } => last = Some(encoded),
             RecordBody::Recovering { recovering } => has_lost_data = recovering,
@@ -238,6 +294,7 @@ impl StoreRecovery {
         })?;
         // The second opening finds the log already repaired, and has no note.
         inner.notes.extend(recovered.note(label));
+
         if let Some(topology) = last.and_then(|encoded| self.cache.decode(&encoded)) {
             self.check_origin(label, &topology, recovered.last_sequence, has_lost_data)?;
             self.topologies.push(topology);
@@ -274,8 +331,9 @@ impl StoreRecovery {
             }
             self.orphans.push(label);
         }
+
         match (&self.topologies[..], &self.orphans[..], &inner.directory) {
-            // Servers come and go one at a time, so a crash leaves at most one folder without a log.
+            // Servers come and go one at a time, so a crash leaves at most one directory without a log.
             ([], [first, _, ..], _) => Err(missing_log(first)),
             ([], _, Some(directory)) => directory.expect_no_nodes(),
             _ => Ok(()),
@@ -289,12 +347,20 @@ impl StoreRecovery {
             let found = self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
             // A member has a topology in its log. A log without one is not the one that it left.
             let was_member = newest.record().members.contains(member);
+            if found.is_some_and(|replica| !was_member || replica.topology().epoch() != Epoch(0)) {
+                continue;
+            }
+            if !inner.settings.recover_prefix {
+                return Err(missing_log(label));
+            }
+
             match found {
-                Some(replica) if !was_member || replica.topology().epoch() != Epoch(0) => continue,
-                _ if !inner.settings.recover_prefix => return Err(missing_log(label)),
                 Some(replica) => replica.mark_recovering()?,
                 None => {
-                    inner.directory.iter().try_for_each(|directory| directory.vacate_if_removed(label))?;
+                    if let Some(directory) = &inner.directory {
+                        directory.vacate_if_removed(label)?;
+                    }
+                    // The new log must be on neither list: `recover` moves aside what is removed or an orphan.
                     self.removed.retain(|removed| **removed != **label);
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;

@@ -21,6 +21,7 @@ impl StoreInner {
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
         }
+
         // A server whose log has failed gets the topology later.
         let _ = self.driver.fence(&topology);
         let topology = self.changeable_topology()?;
@@ -28,6 +29,7 @@ impl StoreInner {
             // If too few of the owners are there, the server keeps the data for a later hand-off.
             let _ = self.change(&topology, Change::HandOff(node), &mut |_, _| ());
         }
+
         let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
         self.complete(&topology, repair, &mut |_, _| ())
     }
@@ -35,22 +37,25 @@ impl StoreInner {
     /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
     /// no write has missed one since. Returns the mark for the next call.
     fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
-        let (quiet, mark) = (self.quiet_time(), self.write_mark());
+        // In this order: the writes before `quiet` have ended, so the mark counts those of them that missed a server.
+        let quiet = self.quiet_time();
+        let mark = self.write_mark();
         if mark.is_none() || mark != equal {
-            return self.repair(alone).map(|moved| mark.filter(|_| moved.left_out.is_empty()));
+            let moved = self.repair(alone)?;
+            // A server that the repair left out may still differ from the others.
+            return Ok(if moved.left_out.is_empty() { mark } else { None });
         }
+
         let topology = self.settled_topology()?;
-        self.complete(
-            &topology,
-            RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now()),
-            &mut |_, _| (),
-        )?;
+        let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now());
+        self.complete(&topology, collection, &mut |_, _| ())?;
         Ok(equal)
     }
 
     /// Returns `None` while a server may lack data for another reason than a write that missed it.
     fn write_mark(&self) -> Option<WriteMark> {
-        let (topology, nodes) = (self.driver.topology(), self.driver.nodes());
+        let topology = self.driver.topology();
+        let nodes = self.driver.nodes();
         let is_sound = |replica: &Arc<Replica>| {
             !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
         };
@@ -68,8 +73,14 @@ impl StoreInner {
 
     /// Returns the entries on all servers, and how many of them are garbage, or will be when they expire.
     fn gc_counts(&self) -> (u64, u64) {
-        let nodes = self.driver.nodes();
-        nodes.iter().map(|replica| replica.store().gc_counts()).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
+        let mut held = 0;
+        let mut garbage = 0;
+        for replica in self.driver.nodes().iter() {
+            let (its_held, its_garbage) = replica.store().gc_counts();
+            held += its_held;
+            garbage += its_garbage;
+        }
+        (held, garbage)
     }
 }
 
@@ -91,24 +102,32 @@ pub struct GcSchedule {
 impl GcSchedule {
     /// Collects garbage, and returns free memory to the system, if either is due.
     pub fn step(&mut self, inner: &StoreInner) {
-        let ((held, garbage), started) = (inner.gc_counts(), inner.now());
+        let (held, garbage) = inner.gc_counts();
+        let started = inner.now();
+
+        // While the number of entries still falls, more memory is about to become free.
         let is_falling = held < self.held;
-        (self.peak, self.held) = (self.peak.max(held), held);
+        self.peak = self.peak.max(held);
+        self.held = held;
         if !is_falling && self.peak - held > (held + FEW) / FREE_PARTS {
             self.peak = held;
             return_free_memory();
         }
+
         // A pass looks at all entries. Waiting until a part of them is garbage bounds the cost for each one that goes.
         let many = self.left * MANY_TIMES + held / HELD_PARTS + FEW;
-        if garbage == 0 || started < self.next_pass && garbage <= many {
+        if garbage == 0 || (started < self.next_pass && garbage <= many) {
             return;
         }
+
         let Some(alone) = inner.ring_lock.try_in_background() else { return };
         // A log that has failed reports it to the next writer.
         self.equal = inner.collect_garbage(&alone, self.equal).ok().flatten();
         let ended = inner.now();
-        self.left = inner.gc_counts().1;
-        self.next_pass = ended.plus(Time(ended.since(started).0 * PAUSE_TIMES).max(MIN_PAUSE));
+        let (_, left) = inner.gc_counts();
+        self.left = left;
+        let pause = Time(ended.since(started).0 * PAUSE_TIMES).max(MIN_PAUSE);
+        self.next_pass = ended.plus(pause);
     }
 }
 

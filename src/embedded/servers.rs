@@ -228,7 +228,9 @@ impl KeyValueStore {
         let _alone = inner.ring_lock.wait();
         let topology = inner.changeable_topology()?;
         inner.publish_empty_ring(&topology)?;
-        topology.record().members.iter().for_each(|member| inner.retire(member.id, &member.label));
+        for member in &topology.record().members {
+            inner.retire(member.id, &member.label);
+        }
         Ok(())
     }
 
@@ -262,18 +264,30 @@ impl StoreInner {
             Some(member) => return Err(ClusterError::NodeExists { label: member.label.to_string() }),
             None => {}
         }
-        let (record, given) = (topology.record(), topology.record().members.len() + 1);
+        let record = topology.record();
+        let given = record.members.len() + 1;
         if given > MAX_NODES {
             return Err(ClusterError::Setting { setting: "servers", given, least: 0, most: MAX_NODES });
         }
+
         // The cast saturates.
         let vnodes = ((f64::from(record.vnodes) * weight).round() as u16).clamp(1, MAX_VNODES);
         let member = Member { id: record.next_node, label: Arc::from(label), vnodes };
-        // This comes first, because a failed join deletes the directory.
+
+        // An old directory of that name is moved aside first, because a failed join deletes the directory.
         self.vacate(label)?;
-        self.driver.insert(Arc::new(self.open_joiner(&member).inspect_err(|_| self.remove_directory(label))?));
-        let moved = self.change(&topology, Change::Add(member), hook);
-        let moved = moved.inspect_err(|_| self.retire_if_known(record.next_node, label))?;
+        let opened = self.open_joiner(&member);
+        if opened.is_err() {
+            self.remove_directory(label);
+        }
+        // The replica must be reachable before the change publishes a topology that names it.
+        self.driver.insert(Arc::new(opened?));
+
+        let joined = self.change(&topology, Change::Add(member), hook);
+        if joined.is_err() {
+            self.retire_if_known(record.next_node, label);
+        }
+        let moved = joined?;
         // If this fails, the next opening brings FORMAT up to date.
         self.update_manifest();
         Ok(Some(moved))
@@ -295,12 +309,15 @@ impl StoreInner {
     /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
     fn remove_last(&self, topology: &Topology, label: String) -> ChangeResult {
         let _alone = self.stripes.own_all();
-        if let keys @ 1.. = listing::count(self) {
+        let keys = listing::count(self);
+        if keys > 0 {
             return Err(ClusterError::LastCopy { label, keys });
         }
+
         // A log that has failed could not record that its server is gone.
         self.sync()?;
-        self.publish_empty_ring(topology).map(|()| TransferStats::default())
+        self.publish_empty_ring(topology)?;
+        Ok(TransferStats::default())
     }
 
     pub fn clear_data(&self, _: &RingGuard) -> ChangeResult<()> {
@@ -308,7 +325,10 @@ impl StoreInner {
         if topology.record().members.is_empty() {
             return Ok(());
         }
-        self.change(&topology, Change::Clear(self.driver.clock().version()), &mut |_, _| ()).map(drop)
+        // A new version is above that of every write so far, so the clear covers them all.
+        let version = self.driver.clock().version();
+        self.change(&topology, Change::Clear(version), &mut |_, _| ())?;
+        Ok(())
     }
 
     /// Publishes a topology without members, without moving any data, and brings every server to it.
@@ -320,9 +340,14 @@ impl StoreInner {
     /// Returns the member called `label`. Fails with E133 if there is none.
     pub fn member(&self, label: &str) -> Result<Member, ClusterError> {
         let topology = self.driver.topology();
-        let member = topology.find(label).filter(|member| *member.label == *label);
-        let known = || topology.nodes().into_iter().map(|member| member.label.to_string()).collect();
-        member.cloned().ok_or_else(|| ClusterError::UnknownNode { label: label.to_owned(), known: known() })
+        // `find` ignores case, but the caller must give the exact name.
+        if let Some(member) = topology.find(label)
+            && *member.label == *label
+        {
+            return Ok(member.clone());
+        }
+        let known = topology.nodes().into_iter().map(|member| member.label.to_string()).collect();
+        Err(ClusterError::UnknownNode { label: label.to_owned(), known })
     }
 
     /// Returns the servers that `selects` accepts.
@@ -339,8 +364,12 @@ impl StoreInner {
         let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
         // Such a server knows its label from the change that failed.
         let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
-        let kept: Vec<_> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
-        kept.iter().for_each(|(node, label)| self.retire_if_known(*node, label));
+        // They are collected first: `retire` would wait for ever while this thread holds the table of nodes.
+        let kept: Vec<(NodeId, Arc<str>)> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
+        for (node, label) in &kept {
+            self.retire_if_known(*node, label);
+        }
+
         let nodes = self.driver.nodes();
         let Some(kept) = nodes.iter().find(is_kept) else { return Ok(topology) };
         let failure = nodes.iter().find_map(|replica| replica.store().failure());
@@ -377,9 +406,8 @@ impl StoreInner {
     /// Runs a change. After an error it stays under way.
     fn drive(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
-        let outcome =
-            self.driver.change(change, |change| self.progress.store(change.percent(), Ordering::Relaxed), hook);
-        outcome.map_err(|silent| self.aborted(silent, topology))
+        let on_progress = |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
+        self.driver.change(change, on_progress, hook).map_err(|silent| self.aborted(silent, topology))
     }
 
     /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.
@@ -392,18 +420,20 @@ impl StoreInner {
     /// the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
     fn retire_if_known(&self, node: NodeId, label: &str) {
         let topology = self.topology();
-        let is_known = || {
-            let nodes = self.driver.nodes();
-            let mut others = nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
-            others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
-        };
-        if topology.label(node).is_none() && is_known() {
+        if topology.label(node).is_none() && self.is_known_to_others(node, &topology) {
             self.retire(node, label);
         }
     }
 
+    /// Returns true if a server other than `node` has synced `topology` or a newer one, or if there is no other server.
+    fn is_known_to_others(&self, node: NodeId, topology: &Topology) -> bool {
+        let nodes = self.driver.nodes();
+        let mut others = nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
+        others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
+    }
+
     /// Removes a server that no topology names any more, with its files. Waits for the calls that still use it: nothing
-    /// may write to its folder afterwards, because the name may be given again.
+    /// may write to its directory afterwards, because the name may be given again.
     pub fn retire(&self, node: NodeId, label: &str) {
         let Some(mut replica) = self.driver.withdraw(node) else { return };
         while let Err(in_use) = Arc::try_unwrap(replica) {
@@ -427,21 +457,27 @@ impl StoreInner {
     /// server's files must then stay.
     pub fn update_manifest(&self) -> bool {
         let has_nodes = !self.topology().nodes().is_empty();
-        self.directory.as_ref().is_none_or(|directory| directory.set_has_nodes(has_nodes).is_ok() || has_nodes)
+        let Some(directory) = &self.directory else { return true };
+        let is_recorded = directory.set_has_nodes(has_nodes).is_ok();
+        is_recorded || has_nodes
     }
 }
 
 fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
     check_label(label)?;
-    let (setting, most) = ("weight times tokens", MAX_VNODES.into());
-    if weight > 0.0 { Ok(()) } else { Err(ClusterError::Setting { setting, given: 0, least: 1, most }) }
+    // NaN fails this comparison too.
+    if weight > 0.0 {
+        return Ok(());
+    }
+    Err(ClusterError::Setting { setting: "weight times tokens", given: 0, least: 1, most: MAX_VNODES.into() })
 }
 
 /// Turns the result of a removal into true, or into false if there was no such server.
 fn was_there(removed: ChangeResult) -> Result<bool, Error> {
     match removed {
+        Ok(_) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),
-        removed => Ok(removed.map(|_| true)?),
+        Err(error) => Err(error.into()),
     }
 }
 

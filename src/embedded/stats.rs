@@ -49,6 +49,15 @@ pub struct ServerStats {
     pub log_bytes: u64,
 }
 
+/// The keys of one server, while they are counted.
+#[derive(Default)]
+struct ServerCounts {
+    /// The keys of which it holds a value.
+    held: u64,
+    /// The keys of which it is the primary.
+    primaries: u64,
+}
+
 impl KeyValueStore {
     /// Returns the numbers of keys and copies, and how they are spread. Takes O(keys).
     ///
@@ -64,21 +73,25 @@ impl KeyValueStore {
     pub fn stats(&self) -> Stats {
         let inner = self.inner();
         let topology = inner.driver.topology();
-        let (mut keys, mut copies) = (0_u64, 0);
-        // By server: the keys that it holds, and those of which it is the primary.
-        let mut counts = BTreeMap::<NodeId, (u64, u64)>::new();
+
+        let mut keys = 0_u64;
+        let mut copies = 0_u64;
+        let mut counts = BTreeMap::<NodeId, ServerCounts>::new();
         listing::each_key(inner, |token, holders| {
             keys += 1;
             copies += holders.len() as u64;
-            holders.iter().for_each(|holder| counts.entry(*holder).or_default().0 += 1);
+            for holder in holders {
+                counts.entry(*holder).or_default().held += 1;
+            }
             if let Some(primary) = topology.replicas(token).as_slice().first() {
-                counts.entry(*primary).or_default().1 += 1;
+                counts.entry(*primary).or_default().primaries += 1;
             }
         });
+
         let mut servers = Vec::new();
         for member in &topology.record().members {
             let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats()).unwrap_or_default();
-            let (held, primaries) = counts.remove(&member.id).unwrap_or_default();
+            let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
                 label: member.label.to_string(),
                 tokens: member.vnodes,

@@ -23,7 +23,10 @@ impl KeyValueStore {
     /// ```
     pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let inner = self.try_inner()?;
-        inner.update(key.as_ref(), |old| Ok((inner.removal(old.is_some()), old.is_some())))
+        inner.update(key.as_ref(), |old| {
+            let existed = old.is_some();
+            Ok((inner.removal(existed), existed))
+        })
     }
 
     /// Writes `value` under `key` if the key has no value. Returns true if it was written. If several threads set it at
@@ -43,13 +46,18 @@ impl KeyValueStore {
     pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
         let inner = self.try_inner()?;
         let value = inner.check_value(value.as_ref())?;
-        inner.update(key.as_ref(), |old| Ok((old.is_none().then(|| inner.entry(Some(value), None)), old.is_none())))
+        inner.update(key.as_ref(), |old| {
+            if old.is_some() {
+                return Ok((None, false));
+            }
+            Ok((Some(inner.entry(Some(value), None)), true))
+        })
     }
 
     /// Writes `new` under `key` if its value is `expected`. Returns true if it was written. As `expected`, `None` means
     /// that the key must be absent; as `new`, it removes the key.
     ///
-    /// The new value has no lifetime, as after [`KeyValueStore::set`].
+    /// The new value has no TTL, as after [`KeyValueStore::set`].
     ///
     /// # Errors
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
@@ -75,7 +83,10 @@ impl KeyValueStore {
             if old.and_then(|old| old.value.as_deref()) != expected {
                 return Ok((None, false));
             }
-            let next = new.map_or_else(|| inner.removal(old.is_some()), |new| Some(inner.entry(Some(new), None)));
+            let next = match new {
+                Some(value) => Some(inner.entry(Some(value), None)),
+                None => inner.removal(old.is_some()),
+            };
             Ok((next, true))
         })
     }
@@ -83,7 +94,7 @@ impl KeyValueStore {
     /// Replaces the value of `key` by what `change` makes of it, and returns the new value. `None` means no value: `change`
     /// gets it where the key is absent, and returns it to remove the key.
     ///
-    /// A lifetime stays as it is. `change` is called once, or not at all after an error. Other writes of the key wait
+    /// A TTL stays as it is. `change` is called once, or not at all after an error. Other writes of the key wait
     /// for it, so it should be quick; if it panics the key is unchanged.
     ///
     /// # Panics
@@ -119,7 +130,7 @@ impl KeyValueStore {
     }
 
     /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text, as
-    /// for the Redis command `INCRBY`; a lifetime stays as it is.
+    /// for the Redis command `INCRBY`; a TTL stays as it is.
     ///
     /// # Errors
     /// E137: the value is not a whole number of 64 bits, or the sum would not be; nothing was changed. Others as for
@@ -135,7 +146,8 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
-        let (inner, key) = (self.try_inner()?, key.as_ref());
+        let inner = self.try_inner()?;
+        let key = key.as_ref();
         inner.update(key, |old| {
             let name = || key.escape_ascii().to_string();
             let number = match old.and_then(|old| old.value.as_deref()) {
@@ -151,7 +163,7 @@ impl KeyValueStore {
     /// the key was there.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the lifetime may be the old or the new one.
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the TTL may be the old or the new one.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -183,14 +195,18 @@ impl StoreInner {
         let key = Key::new(key)?;
         let _alone = self.stripes.own(key.token());
         let (next, result) = change(self.get(key.clone())?.as_ref())?;
-        next.map_or(Ok(()), |next| self.put(key, next))?;
+        if let Some(next) = next {
+            self.put(key, next)?;
+        }
         Ok(result)
     }
 
     /// Returns the tombstone for a key, or `None` if no server can have a value for it.
     pub fn removal(&self, existed: bool) -> Option<Entry> {
-        // Unless R + W > N, the read may have missed the value that is to go.
-        let (read, write) = (self.read_level(), self.write_level());
+        let read = self.read_level();
+        let write = self.write_level();
+        // Unless R + W > N, the read may have missed the value that is to go. With few servers N is below `copies`,
+        // so every N up to that is checked.
         let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
         (existed || may_miss()).then(|| self.entry(None, None))
     }

@@ -32,20 +32,27 @@ impl InlineDriver {
         on_request: &mut dyn FnMut(NodeId, &Request),
     ) -> Result<ChangeOutcome, NodeId> {
         let mut round = CommitRound::new(self);
-        let (mut fruitless, mut silent) = (0, None);
+        let mut fruitless = 0;
+        let mut silent = None;
         loop {
-            let (mut step, mut requests, mut is_answered) = (change.poll(), Vec::new(), false);
+            // The requests are collected first, so that they can be delivered in parallel.
+            let mut requests = Vec::new();
+            let mut step = change.poll();
             while let ChangeStep::Send { to, id, request } = step {
                 on_request(to, &request);
                 requests.push((to, id, request));
                 step = change.poll();
             }
+
+            let mut is_answered = false;
             for (to, id, staged) in self.deliver_all(requests, &mut round) {
                 if let Some(reply) = round.take(id, to, staged) {
-                    (is_answered, fruitless) = (true, 0);
+                    is_answered = true;
+                    fruitless = 0;
                     change.on_reply(to, id, Ok(reply));
                 }
             }
+
             match step {
                 ChangeStep::Publish(topology) => {
                     self.adopt(topology);
@@ -53,18 +60,22 @@ impl InlineDriver {
                     on_progress(&change);
                 }
                 ChangeStep::Done(outcome) => return Ok(outcome),
-                _ if is_answered => {}
-                _ if round.is_empty() => {
+                // The loop above has taken every request.
+                ChangeStep::Send { .. } => {}
+                // The new answers may end the wait, so the change is polled again first.
+                ChangeStep::Wait if is_answered => {}
+                // No answer is held back, so none will come. Time jumps to the change's next timer.
+                ChangeStep::Wait if round.is_empty() => {
                     fruitless += 1;
                     change.on_time(change.wake_at());
                     round.refresh();
                 }
-                _ => {
+                ChangeStep::Wait => {
                     round.commit(|id, from, answer| {
                         if answer.is_ok() {
-                            fruitless = 0
+                            fruitless = 0;
                         } else {
-                            silent = Some(from)
+                            silent = Some(from);
                         }
                         change.on_reply(from, id, answer);
                     });
@@ -72,7 +83,10 @@ impl InlineDriver {
                     on_progress(&change);
                 }
             }
-            if let Some(node) = silent.filter(|_| fruitless > MAX_FRUITLESS_WAITS) {
+
+            if fruitless > MAX_FRUITLESS_WAITS
+                && let Some(node) = silent
+            {
                 return Err(node);
             }
         }
@@ -88,18 +102,21 @@ impl InlineDriver {
             // The node may have joined since the round began.
             round.refresh();
         }
+
         let now = self.clock.now();
         let deliver = |(to, id, request)| (to, id, round.stage(to, now, &request));
         let threads = thread::available_parallelism().map_or(1, NonZero::get).min(requests.len());
         if threads < 2 {
             return requests.into_iter().map(deliver).collect();
         }
+
         let queue = Mutex::new(requests);
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let work = || iter::from_fn(next).map(deliver).collect::<Vec<_>>();
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).filter_map(|_| try_spawn(scope, work)).collect();
             let theirs = others.into_iter().flat_map(|other| other.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            // `theirs` is lazy, so this thread does its share before it waits for the others.
             work().into_iter().chain(theirs).collect()
         })
     }
@@ -111,11 +128,18 @@ impl InlineDriver {
     pub fn fence(&self, topology: &Arc<Topology>) -> Result<(), NodeId> {
         self.adopt(Arc::clone(topology));
         let request = Request::Fence { topology: Arc::clone(topology) };
-        let (mut round, mut behind) = (CommitRound::new(self), Vec::new());
+        let mut round = CommitRound::new(self);
         for node in self.nodes.load().iter().map(|replica| replica.id()) {
+            // A reply that comes back at once is a success: refusals are always held back.
             round.send((), node, self.clock.now(), &request);
         }
-        round.commit(|(), node, answer| behind.extend(answer.is_err().then_some(node)));
+
+        let mut behind: Vec<NodeId> = Vec::new();
+        round.commit(|(), node, answer| {
+            if answer.is_err() {
+                behind.push(node);
+            }
+        });
         behind.first().map_or(Ok(()), |node| Err(*node))
     }
 }

@@ -59,10 +59,14 @@ impl<'a, T> CommitRound<'a, T> {
     /// that it does not overtake the acknowledgements that were under way.
     #[inline]
     pub fn take(&mut self, tag: T, from: NodeId, staged: Result<Staged, Refusal>) -> Option<Reply> {
-        if let Ok(Staged { reply, durability: Durability::None }) = staged {
-            return Some(reply);
-        }
-        let answer = staged.inspect(|staged| self.commit_later(from, staged.durability)).map(|staged| staged.reply);
+        let answer = match staged {
+            Ok(Staged { reply, durability: Durability::None }) => return Some(reply),
+            Ok(Staged { reply, durability }) => {
+                self.commit_later(from, durability);
+                Ok(reply)
+            }
+            Err(refusal) => Err(refusal),
+        };
         self.held.push((tag, from, answer));
         None
     }
@@ -83,20 +87,30 @@ impl<'a, T> CommitRound<'a, T> {
     pub fn commit(&mut self, mut on_answer: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
         let mut failed: Vec<(NodeId, Refusal)> = Vec::new();
         let replica = |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
+
         // Logs that another thread is writing come last: by then it has often written this round's records too.
         self.logs.retain(|&(node, durability)| {
             let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability)) else { return true };
-            failed.extend(committed.err().map(|refusal| (node, refusal)));
+            if let Err(refusal) = committed {
+                failed.push((node, refusal));
+            }
             false
         });
         for (node, durability) in self.logs.drain(..) {
             let committed = replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
-            failed.extend(committed.err().map(|refusal| (node, refusal)));
+            if let Err(refusal) = committed {
+                failed.push((node, refusal));
+            }
         }
+        // The old tables keep withdrawn replicas alive, and the removal of a server waits for that to end.
         self.earlier.clear();
+
         for (tag, from, answer) in self.held.drain(..) {
             let failure = failed.iter().find(|(node, _)| *node == from);
-            on_answer(tag, from, answer.and_then(|reply| failure.map_or(Ok(reply), |(_, why)| Err(why.clone()))));
+            match failure {
+                Some((_, refusal)) if answer.is_ok() => on_answer(tag, from, Err(refusal.clone())),
+                _ => on_answer(tag, from, answer),
+            }
         }
     }
 }

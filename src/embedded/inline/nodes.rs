@@ -22,7 +22,8 @@ impl NodeTable {
     }
 
     pub(super) fn with_replica(&self, node: NodeId, replica: Option<Arc<Replica>>) -> NodeTable {
-        let (mut replicas, index) = (self.replicas.clone(), node.0 as usize);
+        let index = node.0 as usize;
+        let mut replicas = self.replicas.clone();
         replicas.resize(replicas.len().max(index + 1), None);
         replicas[index] = replica;
         NodeTable { replicas }

@@ -77,8 +77,12 @@ impl InlineDriver {
         let plan = topology.write_plan(key.token(), level)?;
         let nodes = self.nodes.load();
         prefetch(&nodes, &key, &plan.current, plan.current.replicas.len());
-        put.version = self.version_after_clear(put.version, &topology).unwrap_or(put.version);
+
+        if let Some(newer) = self.version_after_clear(put.version, &topology) {
+            put.version = newer;
+        }
         let state = InlineOpState::new(&plan.current, level, Some(put.version));
+        // The version was just taken from the clock, so its time saves a second reading.
         let now = put.version.time;
         Ok(RunningOp { operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)), state })
     }
@@ -112,16 +116,21 @@ impl InlineDriver {
                 }
                 Step::NewVersion { above } => {
                     self.clock.observe(above);
-                    operation.set_version(*state.version.insert(self.clock.version()));
+                    let version = self.clock.version();
+                    state.version = Some(version);
+                    operation.set_version(version);
                 }
                 // No hint is kept: a repair makes the replica equal to the others.
-                Step::Hint { .. } => _ = self.missed.fetch_add(1, Ordering::Relaxed),
+                Step::Hint { .. } => {
+                    self.missed.fetch_add(1, Ordering::Relaxed);
+                }
                 Step::Answer(outcome) => state.outcome = Some(Ok(outcome)),
                 Step::Wait if state.held_replies > 0 => return,
                 // Replicas answer at once, so with nothing held back the operation waits only for time to pass.
                 Step::Wait => operation.on_time(operation.wake_at()),
                 Step::Drained => state.is_over = true,
             }
+
             match sent {
                 Some((from, Some(reply))) => operation.on_reply(from, Ok(reply)),
                 Some((_, None)) => state.held_replies += 1,
@@ -133,32 +142,56 @@ impl InlineDriver {
     /// Goes on under the newest topology, or ends the operation if no member is left. A shrinking ring does not fail it: if
     /// its level has become too high, all replicas must answer.
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
-        let (topology, token) = (self.topology.load(), operation.key().token());
-        let mut replan_at = |level| match state.version {
-            None => topology
-                .read_and_repair_plans(token, level)
-                .map(|(plan, repair)| _ = operation.replan_get(plan, repair, true)),
-            Some(version) => topology.write_plan(token, level).map(|plan| {
-                // Some replicas may have taken a cleared version and dropped it, and the others will refuse it. The put
-                // begins again, unless replies about the old version are still held back.
-                match (state.held_replies == 0).then(|| self.version_after_clear(version, &topology)).flatten() {
-                    Some(newer) => operation.replan_put_above(plan, *state.version.insert(newer)),
-                    None => _ = operation.replan_put(plan, true),
-                }
-            }),
-        };
-        if let Err(no_plan) = replan_at(state.level).or_else(|_| replan_at(Level::All)) {
+        let topology = self.topology.load();
+        let level = state.level;
+        let mut replanned = self.replan_at(operation, state, &topology, level);
+        if replanned.is_err() {
+            replanned = self.replan_at(operation, state, &topology, Level::All);
+        }
+        if let Err(no_plan) = replanned {
+            // An operation that has its outcome already keeps it.
             state.outcome.get_or_insert(Err(no_plan.into()));
             state.is_over = true;
         }
     }
 
+    /// Gives the operation the plan of `topology` for `level`. Changes nothing if there is no such plan.
+    fn replan_at(
+        &self,
+        operation: &mut Operation,
+        state: &mut InlineOpState,
+        topology: &Topology,
+        level: Level,
+    ) -> Result<(), NoPlan> {
+        let token = operation.key().token();
+        let Some(version) = state.version else {
+            let (plan, repair) = topology.read_and_repair_plans(token, level)?;
+            operation.replan_get(plan, repair, true);
+            return Ok(());
+        };
+
+        let plan = topology.write_plan(token, level)?;
+        // Some replicas may have taken a cleared version and dropped it, and the others will refuse it. The put
+        // begins again, unless replies about the old version are still held back.
+        if state.held_replies == 0
+            && let Some(newer) = self.version_after_clear(version, topology)
+        {
+            state.version = Some(newer);
+            operation.replan_put_above(plan, newer);
+        } else {
+            operation.replan_put(plan, true);
+        }
+        Ok(())
+    }
+
     /// Returns a new version if `topology` has cleared `version`.
     #[inline]
     fn version_after_clear(&self, version: Version, topology: &Topology) -> Option<Version> {
-        (version <= topology.record().cleared_before).then(|| {
-            self.clock.observe(topology.record().cleared_before);
-            self.clock.version()
-        })
+        let cleared_before = topology.record().cleared_before;
+        if version > cleared_before {
+            return None;
+        }
+        self.clock.observe(cleared_before);
+        Some(self.clock.version())
     }
 }
