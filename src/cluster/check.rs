@@ -29,13 +29,19 @@ impl CheckReport {
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
         let more = violations.count();
-        self.violations.extend((more > 0).then(|| format!("{invariant} and {more} more like this")));
+        if more > 0 {
+            self.violations.push(format!("{invariant} and {more} more like this"));
+        }
     }
 
     /// Records one result for each thing checked: its violation, or `None`.
     fn add_each(&mut self, invariant: &'static str, results: impl IntoIterator<Item = Option<String>>) {
         let mut things = 0;
-        let violations: Vec<String> = results.into_iter().inspect(|_| things += 1).flatten().collect();
+        let mut violations: Vec<String> = Vec::new();
+        for result in results {
+            things += 1;
+            violations.extend(result);
+        }
         self.add(invariant, things, violations);
     }
 }
@@ -45,13 +51,15 @@ impl Cluster {
     pub fn check(&mut self) -> CheckReport {
         // Violations that were found as they happened come first, since they are nearer to the cause.
         let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
-        let unchecked = [if self.is_watched() { &[][..] } else { &NEED_EVERY_EVENT }, &NEED_A_CAMPAIGN].concat();
+        let mut unchecked = if self.is_watched() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
+        unchecked.extend(NEED_A_CAMPAIGN);
         let mut report = CheckReport {
             checked: Vec::new(),
             unchecked,
             violations: violations.collect(),
             notes: self.check_limits(),
         };
+
         self.check_rings(&mut report);
         self.check_stores(&mut report);
         self.check_copies(&mut report);
@@ -64,26 +72,36 @@ impl Cluster {
 
     /// Returns a note for each circumstance that limits the check.
     fn check_limits(&self) -> Vec<String> {
-        let (one, many) = ("data that only it holds is not checked", "data that only they hold is not checked");
+        let one = "data that only it holds is not checked";
+        let many = "data that only they hold is not checked";
         let mut notes = Vec::from_iter(down_note(&self.down_nodes(), one, many));
-        notes.extend(self.running().filter(|(id, ..)| !self.is_readable(*id)).map(|(_, label, _)| failed_log(label)));
+        for (id, label, _) in self.running() {
+            if !self.is_readable(id) {
+                notes.push(failed_log(label));
+            }
+        }
+
         if let Some((stage, percent)) = self.ring_change() {
             notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
         }
-        if let in_flight @ 1.. = self.clients.counts().in_flight {
+        let in_flight = self.clients.counts().in_flight;
+        if in_flight > 0 {
             notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
         }
         let faults: Vec<String> = self.faults().iter().map(ToString::to_string).collect();
-        notes.extend((!faults.is_empty()).then(|| format!("active faults: {}; heal clears them", faults.join("; "))));
+        if !faults.is_empty() {
+            notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
+        }
+
         let acks = &self.checkers.acks;
         for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
-            notes.extend(
-                (count > 0).then(|| format!("acknowledged writes lost to {cause}: {count}; metrics lists them")),
-            );
+            if count > 0 {
+                notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
+            }
         }
-        notes.extend(
-            acks.is_recovered.then(|| "data recovered from disk counts as written and acknowledged".to_owned()),
-        );
+        if acks.is_recovered {
+            notes.push("data recovered from disk counts as written and acknowledged".to_owned());
+        }
         notes
     }
 
@@ -108,7 +126,8 @@ impl Cluster {
             equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
         }
 
-        let (mut reads, mut served) = (0, 0);
+        let mut reads = 0;
+        let mut served = 0;
         for (id, label, process) in self.running() {
             let stats = process.replica().store().stats();
             equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
@@ -124,7 +143,8 @@ impl Cluster {
 
     /// KV-10: checks that only wrong clocks hide writes. KV-3 and KV-11 were checked at each answer, and are only counted.
     fn check_answers(&self, report: &mut CheckReport) {
-        let (acks, values) = (&self.checkers.acks, &self.checkers.values);
+        let acks = &self.checkers.acks;
+        let values = &self.checkers.values;
         let lost = acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
         report.add("KV-3", values.reads, None);
@@ -139,11 +159,14 @@ impl Simulation {
     fn check_stores(&self, report: &mut CheckReport) {
         let refusal = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
         report.add("FILE-1", 1, self.dir.directory.verify().err().map(refusal));
-        let (mut stores, mut violations) = (0, Vec::new());
+
+        let mut stores = 0;
+        let mut violations = Vec::new();
         for (id, label, process) in self.running().filter(|(id, ..)| self.is_readable(*id)) {
             stores += 1;
             match process.replica().store().verify() {
                 Ok(found) => {
+                    // Each violation begins with the name of its invariant, which has to stay in front of the label.
                     let found = found.iter().filter_map(|violation| violation.split_once(' '));
                     violations.extend(found.map(|(invariant, how)| format!("{invariant} {label}: {how}")));
                 }
@@ -160,11 +183,16 @@ impl Simulation {
         let mut results = Vec::new();
         for (_, keeper, process) in self.running() {
             let topology = process.replica().topology();
-            for (target, key) in process.node.hints().iter().filter(|_| topology.stage().is_none()) {
+            // During a ring change the replicas differ from stage to stage, so only a stable ring is checked.
+            if topology.stage().is_some() {
+                continue;
+            }
+            for (target, key) in process.node.hints().iter() {
                 let what = |target| {
                     format!("HINT-2 {keeper} keeps a hint of {} for {target}, which is not a replica", shown(key))
                 };
-                results.push((!topology.is_replica(target, key.token())).then(|| what(self.label(target))));
+                let is_misplaced = !topology.is_replica(target, key.token());
+                results.push(is_misplaced.then(|| what(self.label(target))));
             }
         }
         report.add_each("HINT-2", results);

@@ -94,30 +94,39 @@ impl Network {
     /// Counts a message, and draws its fate.
     pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> MessageFate {
         self.counts.sent += 1;
-        let is_cut = self.is_cut(from, to);
-        if is_cut || self.drop.strikes() {
+        if self.is_cut(from, to) {
             self.counts.dropped += 1;
-            return if is_cut { MessageFate::Cut } else { MessageFate::Dropped };
+            return MessageFate::Cut;
         }
+        if self.drop.strikes() {
+            self.counts.dropped += 1;
+            return MessageFate::Dropped;
+        }
+
         self.counts.in_flight += 1;
         let factor = self.slowness(from, to);
         let rng = if traffic == Traffic::Data { &mut self.data_rng } else { &mut self.control_rng };
         let delay = times(self.latency.sample(rng), factor);
-        let again = self.duplicate.strikes().then(|| {
-            self.counts.duplicated += 1;
-            self.counts.in_flight += 1;
-            times(self.latency.sample(&mut self.duplicate.rng), factor)
-        });
+
+        let again = if self.duplicate.strikes() {
+            self.count_duplicate();
+            // The fault's own stream gives this delay, so the delays of later messages stay the same.
+            Some(times(self.latency.sample(&mut self.duplicate.rng), factor))
+        } else {
+            None
+        };
         MessageFate::InFlight { delay, again }
     }
 
     /// Draws the time from a client to `node` and back. Faults of the links between nodes do not affect clients, and
     /// their messages are not counted.
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Time {
-        times(self.latency.sample(rng).plus(self.latency.sample(rng)), self.slowness(node, node))
+        let there = self.latency.sample(rng);
+        let back = self.latency.sample(rng);
+        times(there.plus(back), self.slowness(node, node))
     }
 
-    /// Counts a duplicate that a trap has put in flight.
+    /// Counts a duplicate that a fault or a trap has put in flight.
     pub fn count_duplicate(&mut self) {
         self.counts.duplicated += 1;
         self.counts.in_flight += 1;
@@ -126,8 +135,11 @@ impl Network {
     /// Counts a message in flight as delivered, or as dropped.
     pub fn arrived(&mut self, delivered: bool) {
         self.counts.in_flight = self.counts.in_flight.saturating_sub(1);
-        self.counts.delivered += u64::from(delivered);
-        self.counts.dropped += u64::from(!delivered);
+        if delivered {
+            self.counts.delivered += 1;
+        } else {
+            self.counts.dropped += 1;
+        }
     }
 
     /// Returns true if nothing gets from `from` to `to`.
@@ -142,11 +154,13 @@ impl Network {
 
     /// Returns `bytes` with one bit flipped, if the fault `corrupt` hits this message.
     pub fn damage(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        (!bytes.is_empty() && self.corrupt.strikes()).then(|| {
-            let (bit, mut damaged) = (self.corrupt.rng.below(bytes.len() as u64 * 8), bytes.to_vec());
-            damaged[(bit / 8) as usize] ^= 1 << (bit % 8);
-            damaged
-        })
+        if bytes.is_empty() || !self.corrupt.strikes() {
+            return None;
+        }
+        let bit = self.corrupt.rng.below(bytes.len() as u64 * 8);
+        let mut damaged = bytes.to_vec();
+        damaged[(bit / 8) as usize] ^= 1 << (bit % 8);
+        Some(damaged)
     }
 
     /// Sets the distribution of delays. `None` restores the one that the network began with.
@@ -157,6 +171,7 @@ impl Network {
     /// Makes messages from and to `node` take `factor` times as long.
     pub fn set_slow(&mut self, node: NodeId, factor: f64) {
         self.slow.insert(node, factor);
+        // Without slow nodes the map is empty, and `slowness` needs no lookup.
         self.slow.retain(|_, factor| *factor != 1.0);
     }
 

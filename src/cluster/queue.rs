@@ -75,6 +75,7 @@ impl<E> EventQueue<E> {
         if let Some(old) = timer.take_if(|timer| timer.at != at) {
             self.cancel(old);
         }
+        // A timer that is already set to `at` stays, and keeps its place among the events of that time.
         if timer.is_none() && at < Time::NEVER {
             *timer = Some(self.schedule(at, event));
         }
@@ -83,7 +84,9 @@ impl<E> EventQueue<E> {
     /// Cancels an event. Returns false if it has happened already. O(log events), amortised.
     pub fn cancel(&mut self, id: EventId) -> bool {
         let was_pending = self.take(id).is_some();
-        self.stale += usize::from(was_pending);
+        if was_pending {
+            self.stale += 1;
+        }
         self.drop_stale();
         was_pending
     }
@@ -96,6 +99,7 @@ impl<E> EventQueue<E> {
     /// Removes the next event, and returns it with its time.
     pub fn pop(&mut self) -> Option<(Time, E)> {
         let Reverse(id) = self.order.pop()?;
+        // The id on top must always be that of a pending event: `next_at` and the next `pop` rely on it.
         self.drop_stale();
         Some((id.at, self.take(id)?))
     }
@@ -106,6 +110,7 @@ impl<E> EventQueue<E> {
     }
 
     fn take(&mut self, id: EventId) -> Option<E> {
+        // Slots are reused. The sequence number keeps an old id from taking a later event.
         let (_, event) = self.events.get_mut(id.slot)?.take_if(|(sequence, _)| *sequence == id.sequence)?;
         self.free.push(id.slot);
         Some(event)

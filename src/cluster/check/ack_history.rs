@@ -89,9 +89,16 @@ pub(in crate::cluster) struct AckedWrite {
 
 impl AckedWrite {
     pub fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
-        let (version, is_tombstone, expires) = (entry.version, entry.value.is_none(), entry.expires);
-        let (former_owners, summary) = (NodeList::NONE, TimedWrite::new(entry));
-        AckedWrite { version, is_tombstone, expires, confirmed, targets, former_owners, summary, guarantee: None }
+        AckedWrite {
+            version: entry.version,
+            is_tombstone: entry.value.is_none(),
+            expires: entry.expires,
+            confirmed,
+            targets,
+            former_owners: NodeList::NONE,
+            summary: TimedWrite::new(entry),
+            guarantee: None,
+        }
     }
 
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
@@ -129,7 +136,8 @@ impl KeyHistory {
     /// A delete can have the same version if its coordinator's clock was set back and its log lost the earlier write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
         let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
-        self.deleted.max(self.deleting.last().copied()) >= Some(version) || self.expiring.iter().any(has_expired)
+        let newest_delete = self.deleted.max(self.deleting.last().copied());
+        newest_delete >= Some(version) || self.expiring.iter().any(has_expired)
     }
 
     /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take effect.
@@ -156,12 +164,20 @@ impl AckHistory {
     /// Notes an entry that a client wants written.
     pub fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.entry(key.clone()).or_default();
-        history.deleting.extend(entry.value.is_none().then_some(entry.version));
-        if let Some(hash) = self.sweeps_at.is_none().then(|| hash(entry))
-            && let Err(index) = history.written.binary_search(&hash)
-        {
+        if entry.value.is_none() {
+            history.deleting.insert(entry.version);
+        }
+
+        // The rest grows with every write, so it is left out if memory is limited.
+        if self.sweeps_at.is_some() {
+            return;
+        }
+        let hash = hash(entry);
+        if let Err(index) = history.written.binary_search(&hash) {
             history.written.insert(index, hash);
-            history.expiring.extend(entry.expires.map(|expires| (entry.version, expires)));
+            if let Some(expires) = entry.expires {
+                history.expiring.push((entry.version, expires));
+            }
         }
     }
 
@@ -177,15 +193,19 @@ impl AckHistory {
         if Some(write.version) > self.cleared_before {
             let history = self.keys.entry(key.clone()).or_default();
             history.settle_delete(write.version);
-            history.acked.take_if(|known| known.version < write.version);
-            history.acked.get_or_insert(write);
+            // Acknowledgements need not come in the order of their versions.
+            if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
+                history.acked = Some(write);
+            }
         }
     }
 
     /// Notes that one more node has confirmed a version after it was acknowledged.
     pub fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
-        let write = self.keys.get_mut(key).and_then(|history| history.acked.as_mut());
-        if let Some(write) = write.filter(|write| write.version == version) {
+        if let Some(history) = self.keys.get_mut(key)
+            && let Some(write) = &mut history.acked
+            && write.version == version
+        {
             write.confirmed.push(node);
         }
     }
@@ -213,19 +233,24 @@ impl AckHistory {
     /// Notes that an operator has deleted all versions up to `before`.
     pub fn on_cleared(&mut self, before: Version) {
         self.cleared_before = Some(before);
-        self.keys.values_mut().for_each(|history| drop(history.acked.take_if(|write| write.version <= before)));
+        // Each key changes on its own, so the order of the hash map does not matter.
+        self.keys.values_mut().for_each(|history| {
+            history.acked.take_if(|write| write.version <= before);
+        });
     }
 
     /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
     pub fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
-        for (write, gainers) in self.acked_mut().filter_map(|(key, write)| Some((write, gainers(key)?))) {
+        for (key, write) in self.acked_mut() {
+            let Some(gainers) = gainers(key) else { continue };
             write.unconfirm(|node| gainers.contains(node));
         }
     }
 
     /// Notes that a ring change is complete: the nodes that lost a key drop it.
     pub fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
-        for (write, losers) in self.acked_mut().filter_map(|(key, write)| Some((write, losers(key)?))) {
+        for (key, write) in self.acked_mut() {
+            let Some(losers) = losers(key) else { continue };
             write.former_owners = write.former_owners.as_slice().iter().chain(losers.as_slice()).copied().collect();
         }
     }
@@ -243,7 +268,9 @@ impl AckHistory {
         let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
         keys.retain(|key| {
             let Some(history) = self.keys.get_mut(key) else { return false };
-            history.acked.iter_mut().for_each(|write| write.unconfirm(|holder| holder == node));
+            if let Some(write) = &mut history.acked {
+                write.unconfirm(|holder| holder == node);
+            }
             let lost = history.acked.take_if(|write| held.get(key) < Some(&write.version));
             // A lost tombstone matters only if an older version comes back without it.
             lost.is_some_and(|write| !write.is_gone(now) || held.contains_key(key))
@@ -294,6 +321,7 @@ impl AckHistory {
 
     /// Returns every key ever written with its history, sorted.
     pub fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
+        // Findings must not come in the order of a hash map.
         let mut keys: Vec<_> = self.keys.iter().collect();
         keys.sort_unstable_by_key(|(key, _)| *key);
         keys.into_iter()
@@ -338,10 +366,14 @@ impl AckHistory {
     pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version, unaware: impl Holds) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed.contains(node);
         let mut nodes = BTreeSet::new();
-        self.losses(key, version).filter(|loss| had_confirmed(loss.node)).any(|loss| {
+        for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node)) {
+            // One node can lose a version several times, and counts once.
             nodes.insert(loss.node);
-            nodes.len() >= loss.quorum || unaware(loss.node)
-        })
+            if nodes.len() >= loss.quorum || unaware(loss.node) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only

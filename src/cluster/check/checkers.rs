@@ -50,7 +50,8 @@ pub(in crate::cluster) struct ViolationLog(pub Vec<(Time, String)>);
 
 impl ViolationLog {
     pub fn report(&mut self, sim: &Simulation, findings: impl IntoIterator<Item = Finding>) {
-        for finding in findings.into_iter().take(MAX_FINDINGS - self.0.len()) {
+        let room = MAX_FINDINGS - self.0.len();
+        for finding in findings.into_iter().take(room) {
             self.0.push((sim.now, finding.describe(|node| sim.label(node))));
         }
     }
@@ -110,21 +111,28 @@ impl Simulation {
     /// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which counts too.
     pub(in crate::cluster) fn incarnation_on_disk(&self, node: NodeId) -> Option<u64> {
         let is_full = self.nodes.get(&node).is_some_and(|host| host.full_disk().is_some());
-        let gossiped = self.agent(node).filter(|_| is_full).map(|agent| agent.membership().incarnation());
+        let gossiped = if is_full { self.agent(node).map(|agent| agent.membership().incarnation()) } else { None };
+
+        // If the last incarnation is synced, no image has to be opened.
         let synced = self.store(node).filter(|store| self.is_synced(node, store.incarnation_end()));
-        synced.map(Store::incarnation).or_else(|| self.on_disk(node).map(|(.., incarnation)| incarnation)).max(gossiped)
+        let durable = match synced {
+            Some(store) => Some(store.incarnation()),
+            None => self.on_disk(node).map(|(.., incarnation)| incarnation),
+        };
+        durable.max(gossiped)
     }
 
     /// Returns the data, the promises and the incarnation that a node would find if its power failed now.
     fn on_disk(&self, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
         let (store, state) = self.dir.after_power_loss(&self.nodes.get(&node)?.label, &self.config)?;
-        Some((store, state.ballot.as_deref().and_then(decode_promises).unwrap_or_default(), state.incarnation))
+        let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
+        Some((store, promises, state.incarnation))
     }
 
     /// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
     fn is_synced(&self, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
-        let host = self.nodes.get(&node);
-        host.zip(end).is_some_and(|(host, (file, end))| self.dir.synced(&host.label, &file) >= Some(end))
+        let (Some(host), Some((file, offset))) = (self.nodes.get(&node), end) else { return false };
+        self.dir.synced(&host.label, &file) >= Some(offset)
     }
 }
 

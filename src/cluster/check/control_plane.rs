@@ -17,7 +17,9 @@ impl Cluster {
         self.check_elections(report);
         self.check_views(report);
         self.check_chain(report);
-        let (Some(observer), values) = (&self.checkers.observer, &self.checkers.values) else { return };
+
+        let Some(observer) = &self.checkers.observer else { return };
+        let values = &self.checkers.values;
         let losses = self.nodes.keys().flat_map(|node| self.checkers.losses_of(self, *node));
         report.violations.extend(self.sentences(losses));
         report.checked.extend([
@@ -42,25 +44,35 @@ impl Cluster {
             let logged = if is_full { self.incarnation_on_disk(id) } else { self.store(id).map(Store::incarnation) };
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
+            // Other nodes may remember an incarnation from a disk that was corrupted or removed since.
             checker.on_disk(id, self.had_incarnations.get(&id).copied().unwrap_or_default());
         }
+
+        // Views must be equal only after gossip has had time to spread the last change.
         let is_calm = self.has_passed(self.faults.last_disruption, self.belief_bound()) && self.ring_change().is_none();
-        let (mut findings, mut calm_views) = (Vec::new(), Vec::new());
+        let mut findings = Vec::new();
+        let mut calm_views = Vec::new();
         for (id, agent) in self.agents() {
             let is_removed = |node| is_removed(agent.adopted(), node);
             let mut view = believed(agent, self.monotonic());
             // A node that is joining or about to go may have no log.
             view.retain(|belief| self.nodes.contains_key(&belief.node) || is_removed(belief.node));
-            let (is_well, is_gone) = (|node| self.is_well(id, node), |node| self.is_gone(id, node));
+
+            let is_well = |node| self.is_well(id, node);
+            let is_gone = |node| self.is_gone(id, node);
             findings.extend(checker.on_view(id, &view, &GroundTruth { is_removed, is_well, is_gone }));
-            calm_views.extend((is_calm && self.is_well(id, id)).then_some((id, view)));
+            if is_calm && self.is_well(id, id) {
+                calm_views.push((id, view));
+            }
         }
         findings.extend(checker.on_calm(&calm_views));
         // The disk of a removed node is gone, and with it the proof of its incarnation.
         findings.retain(|found| found.invariant != "MEM-3" || found.nodes.iter().all(|id| self.nodes.contains_key(id)));
         report.add("MEM-1 to MEM-4", checker.beliefs, self.sentences(findings));
+
         let results = self.running().map(|(_, label, process)| {
-            let (heard, dropped) = (process.damaged_heard, process.agent().membership().dropped());
+            let heard = process.damaged_heard;
+            let dropped = process.agent().membership().dropped();
             (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))
         });
         report.add_each("MEM-5", results);
@@ -70,19 +82,27 @@ impl Cluster {
 impl Simulation {
     /// ELECT-1 to ELECT-3: checks the leaders, and the promises in the logs of the running nodes.
     fn check_elections(&self, report: &mut CheckReport) {
-        let (voters, leaders) = (&self.topology.record().voters, Vec::from_iter(self.leaders()));
-        let (mut logs, mut disks, mut behind) = (0, Vec::new(), Vec::new());
+        let voters = &self.topology.record().voters;
+        let leaders = Vec::from_iter(self.leaders());
+
+        let mut logs = 0;
+        let mut disks = Vec::new();
+        let mut behind = Vec::new();
         for (id, agent) in self.agents() {
             let Some(disk) = self.store(id).and_then(written_promises) else { continue };
             logs += 1;
             behind.extend(election::check_memory(id, voter_state(agent).promised, disk));
             // A voter that has lost its votes unnoticed is not at fault.
             let is_amnesiac = self.nodes.get(&id).is_some_and(|host| host.has_lost_unnoticed);
-            disks.extend((voters.contains(&id) && !is_amnesiac).then_some((id, disk)));
+            if voters.contains(&id) && !is_amnesiac {
+                disks.push((id, disk));
+            }
         }
+
         let findings = election::check_leaders(&leaders, voters.len(), &disks);
         report.add("ELECT-1", (leaders.len() + disks.len()) as u64, self.sentences(findings));
         report.add("ELECT-2", logs, self.sentences(behind));
+
         let electing = self.electing();
         let leaderless = election::check_elected(electing, leaders.len());
         report.add("ELECT-3", u64::from(!electing.is_empty()), self.sentences(leaderless));
@@ -90,9 +110,12 @@ impl Simulation {
 
     /// MOVE-4 and MOVE-5: checks that the topologies of the nodes, and the newest one, follow from each other.
     fn check_chain(&self, report: &mut CheckReport) {
+        // The newest topology comes last, so it replaces a node's record of the same epoch.
         let records = self.agents().map(|(_, agent)| agent.adopted().record()).chain([self.topology.record()]);
         let mut chain = BTreeMap::new();
         chain.extend(records.map(|record| (record.epoch, record)));
+
+        // The nodes may be several epochs apart. Only steps between consecutive epochs can be checked.
         let wrong = chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
         report.add("MOVE-4, MOVE-5", chain.len() as u64, wrong.map(|(invariant, what)| format!("{invariant} {what}")));
     }

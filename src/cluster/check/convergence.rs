@@ -20,9 +20,10 @@ impl Cluster {
         if !self.ready_leader().is_some_and(|leader| present.contains(&leader)) {
             return Some("there is no leader".to_owned());
         }
-        if self.topology.stage().is_some() || absent.is_empty() && !self.has_no_change() {
+        if self.topology.stage().is_some() || (absent.is_empty() && !self.has_no_change()) {
             return Some("a ring change has not finished".to_owned());
         }
+
         let work = |node| self.work_of(node, &present, absent).map(|work| format!("{} {work}", self.label(node)));
         let nodes = || present.iter().copied();
         nodes().find_map(work).or_else(|| nodes().find_map(|node| self.difference(node, &present)))
@@ -37,10 +38,13 @@ impl Simulation {
         let can_elect =
             |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
         let has_quorum = |record: &TopologyRecord| {
+            // A ring with few members has fewer replicas than configured. During a change, the smaller ring counts.
             let next = record.change.as_ref().map_or(usize::MAX, |(_, members)| members.len());
             let copies = usize::from(record.copies).min(record.members.len()).min(next);
+            // In the worst case, all absent nodes are replicas of one key.
             2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
         };
+
         let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).min().unwrap_or_default();
         let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
         let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
@@ -69,7 +73,8 @@ impl Simulation {
 
     /// Returns true if more than half of a log is garbage, apart from its youngest segments.
     fn is_log_too_long(&self, node: NodeId, store: &Store) -> bool {
-        let (bytes, young) = (store.stats().log_bytes, YOUNG_SEGMENTS * u64::from(self.config.segment_bytes));
+        let bytes = store.stats().log_bytes;
+        let young = YOUNG_SEGMENTS * u64::from(self.config.segment_bytes);
         let live = || {
             let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.value.map_or(0, |value| value.len());
             let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
@@ -78,6 +83,7 @@ impl Simulation {
             let ranges = self.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
             (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
         };
+        // `live` reads the whole store, which the first comparison avoids for a short log.
         bytes > young && bytes > young + 2 * live()
     }
 
@@ -102,6 +108,7 @@ impl Simulation {
                 // Only a repair with all nodes lets every replica drop what is deleted or has expired.
                 None => entry.visible(self.now).is_some() || present.len() == self.nodes.len(),
             };
+
             let replicas = self.topology.replicas(key.token()).as_slice().iter();
             let other = replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
             Some(format!("{} and {} differ in {}", self.label(node), self.label(*other), shown(&key)))

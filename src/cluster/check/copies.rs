@@ -23,10 +23,16 @@ struct CopyCensus<'a> {
 
 impl Cluster {
     pub(super) fn check_copies(&self, report: &mut CheckReport) {
-        let (sim, acks, failed_puts) = (&self.simulation, &self.checkers.acks, &self.checkers.values.failed);
+        let sim = &self.simulation;
+        let acks = &self.checkers.acks;
+        let failed_puts = &self.checkers.values.failed;
         let unreadable = self.nodes.keys().copied().filter(|id| !self.is_readable(*id)).collect();
         let mut census = CopyCensus { sim, acks, held: BTreeMap::new(), unreadable };
-        let (mut values, mut unwritten, mut failed) = (acks.reads, acks.unwritten_reads.clone(), Vec::new());
+
+        // KV-4 covers the values that reads have returned, and those that are stored.
+        let mut values = acks.reads;
+        let mut unwritten = acks.unwritten_reads.clone();
+        let mut failed = Vec::new();
         for (id, label, process) in self.running().filter(|(id, ..)| self.is_readable(*id)) {
             let cleared_before = process.replica().topology().record().cleared_before;
             let read = self.each_version(id, &mut |key, entry| {
@@ -47,21 +53,29 @@ impl Cluster {
                 report.add("MOVE-6", 0, [format!("MOVE-6 {label} cannot be read: {error}")]);
             }
         }
-        let (record, live) = (self.topology.record(), || acks.live(self.latest_clock()));
+
+        let record = self.topology.record();
+        let live = || acks.live(self.latest_clock());
         if self.ring_change().is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
             let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
             report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
-            let repaired = census.held.keys().filter(|_| self.must_be_equal());
-            report.add_each("REP-2", repaired.map(|key| census.check_equal(key)));
-        } else if let Some((stage, members)) = record.change.as_ref().filter(|_| record.dead.is_empty()) {
+            if self.must_be_equal() {
+                report.add_each("REP-2", census.held.keys().map(|key| census.check_equal(key)));
+            } else {
+                report.add("REP-2", 0, None);
+            }
+        } else if let Some((stage, members)) = &record.change
+            && record.dead.is_empty()
+        {
             // A forced removal is not checked, since it does not ask the dead.
             let next = Ring::new(members, record.copies);
             let writes = live().filter(|(key, write)| !acks.is_destroyed(key, write));
-            report
-                .add_each("MOVE-1 to MOVE-3", writes.map(|(key, write)| census.check_move(key, write, *stage, &next)));
+            let results = writes.map(|(key, write)| census.check_move(key, write, *stage, &next));
+            report.add_each("MOVE-1 to MOVE-3", results);
         }
+
         census.check_acknowledged(report);
         report.add("KV-4", if self.is_served { 0 } else { values }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
@@ -96,6 +110,7 @@ impl CopyCensus<'_> {
         let is_any_down = sim.processes().count() < sim.nodes.len();
         let is_behind =
             |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < sim.topology.epoch();
+
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
         let copies = self.held.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
         let results = copies.map(|(key, id)| {
@@ -109,6 +124,7 @@ impl CopyCensus<'_> {
             }
         });
         report.add_each("MOVE-6 (no orphans)", results);
+
         for (id, keys) in pending {
             let noun = if keys == 1 { "key" } else { "keys" };
             report.notes.push(format!("{} still has to hand over {keys} {noun}", sim.label(id)));
@@ -119,6 +135,7 @@ impl CopyCensus<'_> {
     fn check_count(&self, key: &Key, write: &AckedWrite) -> Option<String> {
         let replicas = self.sim.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
+        // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
         let copies = self.copies(key).filter(|(id, held)| replicas.contains(*id) && *held >= write.version).count();
         // KV-1 reports a write that power losses have destroyed. A node that joins later cannot get it.
@@ -141,6 +158,8 @@ impl CopyCensus<'_> {
         if stale.len() < Level::Quorum.need(sim.topology.replicas(key.token()).len()) {
             return None;
         }
+
+        // The stale replicas are a quorum. That does harm only if one of them still shows a value.
         let entry = |id| sim.store(id)?.peek(key).ok()?;
         let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(sim.now).is_some());
         let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
@@ -165,9 +184,13 @@ impl CopyCensus<'_> {
 
     /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The observer checks them as they happen.
     fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<String> {
-        let ((epoch, level), version, name) = (write.guarantee?, write.version, shown(key));
-        let (old, new) = (self.sim.topology.ring().owners(key.token()), next.owners(key.token()));
+        let (epoch, level) = write.guarantee?;
+        let version = write.version;
+        let name = shown(key);
+        let old = self.sim.topology.ring().owners(key.token());
+        let new = next.owners(key.token());
         let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed.contains(node)).is_none();
+
         // Writes go to both rings during the first three epochs of a change.
         let into_change = epoch.0.checked_sub(self.sim.topology.first_epoch().0);
         if matches!(into_change, Some(0..3)) && !(is_confirmed(level, old) && is_confirmed(level, new)) {
@@ -175,6 +198,8 @@ impl CopyCensus<'_> {
                 "MOVE-1 {name}: version {version} was acknowledged by too few replicas of the old or the new ring"
             ));
         }
+
+        // MOVE-2 and MOVE-3 ask for a quorum of copies, which a write below a quorum may never have had.
         if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
             return None;
         }
@@ -183,28 +208,37 @@ impl CopyCensus<'_> {
         let short = |level, owners| shortfall(level, owners, |id| holds(id) || self.acks.has_lost(id, key, version));
         // Of a write from within the change, the new owners need no more copies than its level asked for.
         let due = if into_change.is_some() { level } else { Level::Quorum };
-        if let Some((having, _)) = short(Level::Quorum, new).and(short(due, new)).filter(|_| stage >= Stage::ReadBoth) {
+        if stage >= Stage::ReadBoth
+            && short(Level::Quorum, new).is_some()
+            && let Some((having, _)) = short(due, new)
+        {
             return Some(format!("MOVE-2 {name}: the new owners serve reads, but only {having} hold {version}"));
         }
-        let (having, _) = short(Level::Quorum, old).filter(|_| stage < Stage::Retiring)?;
+
+        // Reads no longer ask the old owners, so those may drop their copies.
+        if stage >= Stage::Retiring {
+            return None;
+        }
+        let (having, _) = short(Level::Quorum, old)?;
         Some(format!("MOVE-3 {name}: the old owners still serve reads, but only {having} hold {version}"))
     }
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
     fn check_acknowledged(&self, report: &mut CheckReport) {
-        let (sim, mut unseen, mut destroyed) = (self.sim, 0_u64, 0_u64);
+        let sim = self.sim;
+        let mut unseen = 0_u64;
+        let mut destroyed = 0_u64;
         let results = self.acks.acked().map(|(key, write)| {
-            let (version, newest) = (write.version, self.copies(key).map(|(_, version)| version).max());
+            let version = write.version;
+            let newest = self.copies(key).map(|(_, version)| version).max();
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
             let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
-            if newest >= Some(version) || is_purged() && self.acks.get(key)?.may_be_gone(sim.latest_clock()) {
+            if newest >= Some(version) || (is_purged() && self.acks.get(key)?.may_be_gone(sim.latest_clock())) {
                 return None;
             }
-            if self
-                .unreadable
-                .iter()
-                .any(|id| write.confirmed.contains(*id) || sim.topology.is_replica(*id, key.token()))
-            {
+
+            let may_hold = |id: &NodeId| write.confirmed.contains(*id) || sim.topology.is_replica(*id, key.token());
+            if self.unreadable.iter().any(may_hold) {
                 unseen += 1;
             } else if self.acks.is_destroyed(key, write) {
                 destroyed += 1;
@@ -218,6 +252,7 @@ impl CopyCensus<'_> {
             None
         });
         report.add_each("KV-1", results);
+
         if unseen > 0 {
             report.notes.push(format!("{unseen} acknowledged versions are only on nodes that are down or failed"));
         }

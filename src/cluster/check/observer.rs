@@ -69,8 +69,11 @@ impl Cluster {
             observer.moves.insert(self.topology.record());
             for &node in self.nodes.keys() {
                 observer.elections.first_term = observer.elections.first_term.max(self.term_of(node));
+                // The observer has not seen how the node got its present versions.
                 let confirmations = observer.confirmed.entry(node).or_default();
-                self.versions_at(node).iter().for_each(|(key, version)| confirmations.on_held(key, Some(*version)));
+                for (key, version) in &self.versions_at(node) {
+                    confirmations.on_held(key, Some(*version));
+                }
             }
             observer
         });
@@ -102,7 +105,9 @@ impl Checkers {
 
     /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
     pub fn on_too_long(&mut self, sim: &Simulation, envelope: &Envelope) {
-        let (name, bytes, limit) = (envelope.name(), envelope.body.data_bytes(), sim.config.limits.frame_bytes);
+        let name = envelope.name();
+        let bytes = envelope.body.data_bytes();
+        let limit = sim.config.limits.frame_bytes;
         let what = format!("sends '{name}' with {bytes} bytes of keys and values, but the frame limit is {limit}");
         self.violations.report(sim, [Finding::new("AV-2", &[envelope.from], what)]);
     }
@@ -122,10 +127,15 @@ impl Checkers {
 
     /// Checks a topology that `node` knows to be committed.
     pub fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
-        let (Some(observer), record) = (&mut self.observer, topology.record()) else { return };
+        let Some(observer) = &mut self.observer else { return };
+        let record = topology.record();
         observer.floor = observer.floor.max(Some(record.cleared_before));
+
+        // This has to be asked before `on_agreed` adds the topology to the chain.
         let is_new = observer.moves.record(record.epoch) != Some(record);
         self.violations.report(sim, observer.moves.on_agreed(node, record));
+
+        // A topology from the operator appoints voters, and declares the former ones dead.
         if node == OPERATOR {
             let before = observer.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
             let former = before.into_iter().flat_map(|before| &before.voters);
@@ -144,7 +154,9 @@ impl Checkers {
         message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
-        let agent = self.observer.as_ref().and_then(|_| sim.agent(node))?;
+        // Only the observer checks messages.
+        self.observer.as_ref()?;
+        let agent = sim.agent(node)?;
         let AgentMessage::Election(message) = message else {
             return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(sim, agent)));
         };
@@ -174,12 +186,15 @@ impl Checkers {
         if !involves_agent {
             return;
         }
+
         let electing = sim.electing();
         if !electing.is_empty() {
             self.violations.report(sim, check_elected(electing, sim.leaders().count()));
         }
+
         let Some(agent) = sim.agent(node) else { return };
-        let (view, epoch) = (believed(agent, sim.monotonic()), observer.epochs.get(&node).copied());
+        let view = believed(agent, sim.monotonic());
+        let epoch = observer.epochs.get(&node).copied();
         // A view that has not changed is checked again now and then, since the truth changes with time alone.
         let recent = observer.checked_views.get(&node).filter(|(at, ..)| !sim.has_passed(*at, RECHECK_INTERVAL));
         if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
@@ -192,16 +207,20 @@ impl Checkers {
 impl Observer {
     /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
     fn check_promise(&mut self, sim: &Simulation, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
-        let (from, on_disk) = (sent.from, || sim.promises_on_disk(sent.from));
+        let from = sent.from;
+        let on_disk = || sim.promises_on_disk(from);
         Some(match *message {
             ElectionMessage::VoteAnswer { term, granted: true } => {
                 self.elections.on_vote(from, sent.to, term, on_disk()?)
             }
+            // A candidate votes for itself.
             ElectionMessage::VoteRequest { term, .. } => self.elections.on_vote(from, from, term, on_disk()?),
+            // Reading a disk is slow, so each acceptance is checked only once.
             ElectionMessage::Progress { newest, .. }
                 if self.accepted.get(&from) < Some(&(newest.term, newest.epoch)) =>
             {
-                let (accepted, on_disk) = ((newest.term, newest.epoch), on_disk()?);
+                let accepted = (newest.term, newest.epoch);
+                let on_disk = on_disk()?;
                 self.accepted.insert(from, accepted);
                 Vec::from_iter(self.elections.on_acceptance(from, accepted, on_disk))
             }
@@ -216,11 +235,15 @@ impl Observer {
     fn check_incarnation(&mut self, sim: &Simulation, node: NodeId) -> Option<Vec<Finding>> {
         let process = sim.process(node)?;
         let incarnation = process.agent().membership().incarnation();
-        (!self.memberships.has_announced(node, process.started, incarnation)).then(|| {
-            let fallen = self.memberships.on_announced(node, process.started, incarnation);
-            let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
-            fallen.into_iter().chain(self.check_beliefs(sim, node, &[own])).collect()
-        })
+        if self.memberships.has_announced(node, process.started, incarnation) {
+            return None;
+        }
+
+        let mut findings = Vec::from_iter(self.memberships.on_announced(node, process.started, incarnation));
+        // Checking the node's belief about itself shows whether the incarnation is on its disk.
+        let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
+        findings.extend(self.check_beliefs(sim, node, &[own]));
+        Some(findings)
     }
 
     /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
@@ -230,9 +253,11 @@ impl Observer {
                 self.memberships.on_disk(node, sim.incarnation_on_disk(node).unwrap_or_default());
             }
         }
+
         let adopted = sim.topology_at(owner);
         let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
-        let (is_well, is_gone) = (|node| sim.is_well(owner, node), |node| sim.is_gone(owner, node));
+        let is_well = |node| sim.is_well(owner, node);
+        let is_gone = |node| sim.is_gone(owner, node);
         self.memberships.on_view(owner, view, &GroundTruth { is_removed, is_well, is_gone })
     }
 
@@ -240,6 +265,7 @@ impl Observer {
     fn check_epoch(&mut self, sim: &Simulation, node: NodeId) -> Option<Finding> {
         let replica = sim.process(node)?.replica();
         let epoch = replica.topology_epoch();
+        // An epoch from before the observer was turned on has no record to compare with.
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
         let what = || format!("has adopted a topology of epoch {} that is not committed", epoch.0);
@@ -273,10 +299,12 @@ impl Simulation {
         if !self.is_calm_for(ELECTION_BOUND) {
             return &[];
         }
+
         // A node that has lost its log does not know that it votes until it hears so.
         let knows = |voter: &NodeId| self.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
         let can_elect =
-            |voters: &[NodeId]| voters.is_empty() || self.missing_of(voters).is_empty() && voters.iter().all(knows);
+            |voters: &[NodeId]| voters.is_empty() || (self.missing_of(voters).is_empty() && voters.iter().all(knows));
+
         let committed = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
         let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
         let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
@@ -291,8 +319,11 @@ impl Simulation {
         let config = &self.config;
         let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
         let is_sound = self.faults.are_off() && self.running().all(|(node, ..)| self.is_readable(node));
-        let since = self.network_sound_since().filter(|_| is_default && is_sound);
-        since.is_some_and(|since| self.has_passed(since.max(self.faults.last_disruption), bound))
+        if !is_default || !is_sound {
+            return false;
+        }
+        let Some(since) = self.network_sound_since() else { return false };
+        self.has_passed(since.max(self.faults.last_disruption), bound)
     }
 
     pub(in crate::cluster) fn has_passed(&self, since: Time, bound: Time) -> bool {
@@ -329,23 +360,26 @@ pub(in crate::cluster) fn is_removed(topology: &Topology, node: NodeId) -> bool 
 /// Returns the view of an agent, ordered by node.
 pub(in crate::cluster) fn believed(agent: &Agent, now: Time) -> Vec<MemberBelief> {
     let mut view = Vec::with_capacity(agent.adopted().record().members.len() + 1);
-    view.extend(agent.membership().states(now).map(|(node, incarnation, state)| {
-        let (is_dead, is_up) = (state == MemberState::Down, state <= MemberState::Suspect);
-        MemberBelief { node, incarnation, is_dead, is_up }
-    }));
+    for (node, incarnation, state) in agent.membership().states(now) {
+        let is_dead = state == MemberState::Down;
+        let is_up = state <= MemberState::Suspect;
+        view.push(MemberBelief { node, incarnation, is_dead, is_up });
+    }
     view.sort_unstable_by_key(|belief| belief.node);
     view
 }
 
 pub(in crate::cluster) fn voter_state(agent: &Agent) -> VoterState {
-    let (election, state) = (agent.election(), agent.election().hard_state());
+    let election = agent.election();
+    let state = election.hard_state();
     let accepted = state.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.epoch()));
     let promised = VoterPromises { term: state.term, vote: state.vote, accepted };
     VoterState { promised, leader: (election.leader(), election.is_leader()), committed: election.committed().epoch() }
 }
 
 fn gossip_state(sim: &Simulation, agent: &Agent) -> GossipState {
-    ((agent.view(sim.monotonic()), agent.election().leader(), agent.election().term()), agent.membership().dropped())
+    let beliefs = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
+    (beliefs, agent.membership().dropped())
 }
 
 /// The time after which an unchanged view is checked again. It is short beside [`Simulation::belief_bound`].

@@ -93,6 +93,7 @@ impl Cluster {
     /// are left out.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
         let Some(observer) = &self.checkers.observer else { return BTreeMap::new() };
+        // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
@@ -107,7 +108,10 @@ impl Cluster {
 
 impl Checkers {
     pub fn hit(&mut self, probe: Probe, count: u64) {
-        if let Some(observer) = self.observer.as_mut().filter(|_| count > 0) {
+        // A probe without a hit gets no entry, so that `Cluster::probes` leaves it out.
+        if count > 0
+            && let Some(observer) = &mut self.observer
+        {
             *observer.probes.entry(probe).or_default() += count;
         }
     }
@@ -133,6 +137,7 @@ impl Checkers {
 
     /// Counts a commit that did not reach the disk.
     pub fn probe_failed_log(&mut self, refusal: &Refusal) {
-        self.hit(if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed }, 1);
+        let probe = if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed };
+        self.hit(probe, 1);
     }
 }

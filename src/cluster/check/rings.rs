@@ -11,9 +11,11 @@ use crate::types::{Token, TokenRange};
 impl Cluster {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
-        let (sim, cached) = (&self.simulation, &mut self.checkers.checked_ring);
+        let sim = &self.simulation;
+        let cached = &mut self.checkers.checked_ring;
         cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &sim.topology));
         let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&sim.topology), sim.check_ring()));
+
         report.checked.extend(&ring.checked);
         report.violations.extend_from_slice(&ring.violations);
         self.check_epochs(report);
@@ -21,15 +23,15 @@ impl Cluster {
 
     /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One that is behind gets a note.
     fn check_epochs(&self, report: &mut CheckReport) {
-        let (newest, ring) = (self.topology.epoch().0, self.topology.ring().fingerprint());
+        let newest = self.topology.epoch().0;
+        let ring = self.topology.ring().fingerprint();
         let mut results = Vec::new();
         for (_, label, process) in self.running() {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
             if own < newest && self.ring_change().is_none() {
-                report
-                    .notes
-                    .push(format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet"));
+                let note = format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet");
+                report.notes.push(note);
             }
             results.push(if own == newest && topology.ring().fingerprint() != ring {
                 Some(format!("RING-7 {label} has a different ring at epoch {own}"))
@@ -43,32 +45,48 @@ impl Cluster {
 
 impl Simulation {
     fn check_ring(&self) -> CheckReport {
-        let (ring, record) = (self.topology.ring(), self.topology.record());
-        let (members, copies) = (&record.members, record.copies);
-        let (probes, naive) = (probes(ring), NaiveRing::new(members, copies));
-        let (member_count, probe_count) = (members.len() as u64, probes.len() as u64);
+        let ring = self.topology.ring();
+        let record = self.topology.record();
+        let members = &record.members;
+        let copies = record.copies;
+        let probes = probes(ring);
+        let naive = NaiveRing::new(members, copies);
+        let member_count = members.len() as u64;
+        let probe_count = probes.len() as u64;
+
         let mut report = CheckReport::default();
         report.add("RING-1", member_count, join_order(ring, members, copies));
         report.add("RING-2, RING-3", probe_count, owners(ring, &naive, &probes, members.len().min(copies.into())));
         report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
         report.add("RING-5", member_count, shares(ring, members));
-        // RING-6: exactly the owners on the naive ring count as replicas, unless a change adds those of the next ring.
-        let misplaced = probes.iter().filter(|_| self.topology.stage().is_none()).flat_map(|&token| {
-            let owners = naive.owners(token);
-            let wrong = self
-                .labels
-                .iter()
-                .filter(move |(id, _)| self.topology.is_replica(**id, token) != owners.contains(**id));
-            wrong.map(move |(_, label)| format!("RING-6 {label} has the wrong replica status for {:016x}", token.0))
-        });
-        report.add("RING-6", probe_count, misplaced);
+        report.add("RING-6", probe_count, self.check_replica_status(&naive, &probes));
         report
+    }
+
+    /// RING-6: checks that exactly the owners on the naive ring count as replicas.
+    fn check_replica_status(&self, naive: &NaiveRing, probes: &[Token]) -> Vec<String> {
+        // A ring change adds the owners on the next ring.
+        if self.topology.stage().is_some() {
+            return Vec::new();
+        }
+
+        let mut violations = Vec::new();
+        for &token in probes {
+            let owners = naive.owners(token);
+            for (&id, label) in &self.labels {
+                if self.topology.is_replica(id, token) != owners.contains(id) {
+                    violations.push(format!("RING-6 {label} has the wrong replica status for {:016x}", token.0));
+                }
+            }
+        }
+        violations
     }
 }
 
 /// Returns the tokens to check: both ends of the token space, and virtual nodes all over the ring with their neighbours.
 fn probes(ring: &Ring) -> Vec<Token> {
     let stride = ring.tokens().count().div_ceil(MAX_PROBED_TOKENS).max(1);
+    // Owners change only at a virtual node, so an error by one shows next to it.
     let around = |(Token(token), _)| [token.wrapping_sub(1), token, token.wrapping_add(1)].map(Token);
     let near = ring.tokens().step_by(stride).flat_map(around);
     [TokenRange::ALL.first, TokenRange::ALL.last].into_iter().chain(near).collect()
@@ -104,8 +122,10 @@ fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) 
     let Some((last, others)) = members.split_last() else { return Vec::new() };
     let earlier = NaiveRing::new(others, copies);
     let wrong = probes.iter().filter(|token| {
-        let (before, after) = (earlier.owners(**token), naive.owners(**token));
-        let (gained, displaced) = (after.without(&before), before.without(&after));
+        let before = earlier.owners(**token);
+        let after = naive.owners(**token);
+        let gained = after.without(&before);
+        let displaced = before.without(&after);
         gained.as_slice().iter().any(|node| *node != last.id) || displaced.len() > gained.len()
     });
     wrong.map(|token| format!("RING-4 {} moves {:016x} between other nodes", last.label, token.0)).collect()
@@ -114,18 +134,25 @@ fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) 
 /// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six standard deviations.
 fn shares(ring: &Ring, members: &[Member]) -> Vec<String> {
     let total: f64 = members.iter().map(|member| f64::from(member.vnodes)).sum();
+    // Only the first owner of a range counts: the distribution is that of the arcs before a node's own tokens.
     let mut shares = BTreeMap::new();
     for (range, owners) in ring.ranges() {
         let width = (range.last.0 - range.first.0) as f64 / u64::MAX as f64;
         *shares.entry(owners.as_slice().first().copied()).or_insert(0.0) += width;
     }
-    let wrong = members.iter().filter(|member| member.vnodes >= MIN_TOKENS).filter_map(|member| {
-        let (own, share) = (f64::from(member.vnodes), shares.get(&Some(member.id)).copied().unwrap_or(0.0));
-        let (mean, deviation) = (own / total, (own * (total - own) / (total * total * (total + 1.0))).sqrt());
-        let what = || format!("RING-5 {} has {share:.3} of the ring, expected about {mean:.3}", member.label);
-        (f64::abs(share - mean) > 6.0 * deviation + 1e-9).then(what)
-    });
-    wrong.collect()
+
+    let mut violations = Vec::new();
+    for member in members.iter().filter(|member| member.vnodes >= MIN_TOKENS) {
+        let own = f64::from(member.vnodes);
+        let share = shares.get(&Some(member.id)).copied().unwrap_or(0.0);
+        let mean = own / total;
+        let deviation = (own * (total - own) / (total * total * (total + 1.0))).sqrt();
+        // A single node has no deviation, so rounding errors need a margin of their own.
+        if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
+            violations.push(format!("RING-5 {} has {share:.3} of the ring, expected about {mean:.3}", member.label));
+        }
+    }
+    violations
 }
 
 /// Enough for all tokens of a usual cluster, and few enough for the largest.

@@ -58,6 +58,7 @@ impl<F: Fn(NodeId) -> bool> Holds for F {}
 
 /// Returns the number of `owners` that `level` needs; all of them if it asks for more.
 pub fn needed(level: Level, owners: &Replicas) -> usize {
+    // This repeats `Level::need` on purpose: a bug there must not hide itself here.
     let wanted = match level {
         Level::One => 1,
         Level::Two => 2,

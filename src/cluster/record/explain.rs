@@ -60,7 +60,8 @@ impl Cluster {
     ///
     /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
     pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
-        let (before, until) = (self.trace.total(), self.now.plus(STEP_TIMEOUT));
+        let before = self.trace.total();
+        let until = self.now.plus(STEP_TIMEOUT);
         while self.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
             self.step();
         }
@@ -85,6 +86,7 @@ impl Cluster {
             "hint" => format!("for {peer}"),
             _ => peer,
         });
+
         let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
         let node = event.node.map(|node| self.label(node));
         EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
@@ -101,10 +103,11 @@ impl Cluster {
         self.record(|recorder, _| recorder.on_explained(id));
         let placement = self.locate(key)?;
         let (coordinator, messages) = self.messages_of(id);
+
         let was_skipped = |label: &&String| {
             let is_dead = |(coordinator, node)| !self.is_believed_alive(coordinator, node);
-            messages.iter().all(|message| message.to != **label)
-                && coordinator.zip(self.find(label).ok()).is_some_and(is_dead)
+            let was_never_asked = messages.iter().all(|message| message.to != **label);
+            was_never_asked && coordinator.zip(self.find(label).ok()).is_some_and(is_dead)
         };
         let hints = self.trace.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
         Ok(Explanation {
@@ -131,7 +134,8 @@ impl Cluster {
 
     /// Returns the coordinator of an operation, and its messages in the order of sending.
     fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
-        let (mut coordinator, mut messages) = (None, Vec::new());
+        let mut coordinator = None;
+        let mut messages = Vec::new();
         for event in self.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
             let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
             let message = |from, to, end| TracedMessage {
@@ -147,8 +151,13 @@ impl Cluster {
                 ("send" | "duplicate", Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
                 ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
                 ("deliver" | "drop" | "cut", Some(peer)) => {
-                    let sent = (&self.label(peer), &self.label(node), what, MessageEnd::InFlight);
-                    if let Some(message) = messages.iter_mut().find(|it| (&it.from, &it.to, it.what, it.end) == sent) {
+                    // The trace does not number messages, so this ends the oldest one in flight that matches.
+                    let from = self.label(peer);
+                    let to = self.label(node);
+                    let is_match = |sent: &TracedMessage| {
+                        sent.from == from && sent.to == to && sent.what == what && sent.end == MessageEnd::InFlight
+                    };
+                    if let Some(message) = messages.iter_mut().find(|sent| is_match(sent)) {
                         message.end = if kind == "deliver" { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
                     }
                 }

@@ -88,27 +88,37 @@ impl OpStats {
     /// Counts an operation, and records its latency if it has one.
     pub(in crate::cluster) fn ended(&mut self, status: OpStatus, took: Option<Time>) {
         self.counts[status as usize] += 1;
-        // The histogram grows to fit any value.
-        let _ = took.map(|took| self.latencies.get_or_insert_with(histogram).record(took.0));
+        if let Some(took) = took {
+            // This cannot fail: the histogram grows to fit any value.
+            let _ = self.latencies.get_or_insert_with(histogram).record(took.0);
+        }
     }
 
     /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
     pub(in crate::cluster) fn slower_than(&self, threshold: Time) -> (u64, Time) {
         let Some(latencies) = &self.latencies else { return (0, Time(0)) };
+        // A bucket covers a range of values. The one that contains the threshold does not count as slow.
         let bound = latencies.highest_equivalent(threshold.0);
         let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
-        slow.fold((0, Time(0)), |(count, sum), bucket| {
+
+        let mut count = 0;
+        let mut sum = Time(0);
+        for bucket in slow {
             let latency = latencies.median_equivalent(bucket.value_iterated_to());
-            (count + bucket.count_at_value(), sum.plus(Time(latency.saturating_mul(bucket.count_at_value()))))
-        })
+            count += bucket.count_at_value();
+            sum = sum.plus(Time(latency.saturating_mul(bucket.count_at_value())));
+        }
+        (count, sum)
     }
 
     pub(in crate::cluster) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
         let mut sum = OpStats::default();
         for part in parts {
             sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
-            // The histogram grows to fit the other one.
-            let _ = part.latencies.as_ref().map(|latencies| sum.latencies.get_or_insert_with(histogram).add(latencies));
+            if let Some(latencies) = &part.latencies {
+                // This cannot fail: the histogram grows to fit the other one.
+                let _ = sum.latencies.get_or_insert_with(histogram).add(latencies);
+            }
         }
         sum
     }
@@ -117,7 +127,8 @@ impl OpStats {
         let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
         let [ok, failed, indeterminate] = self.counts;
         let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
-        let (mean, max) = (of(&|latencies| latencies.mean() as u64), of(&Histogram::max));
+        let mean = of(&|latencies| latencies.mean() as u64);
+        let max = of(&Histogram::max);
         OperationMetrics { name, ok, failed, indeterminate, mean, p50, p95, p99, max }
     }
 }
@@ -136,6 +147,7 @@ impl Cluster {
         for ((node, kind), stats) in &metrics.stats {
             by_node.entry(*node).or_default().push(stats.report(kind.name()));
         }
+
         let label = |node| self.label(node);
         let stores: Vec<_> = self.processes().map(|(_, process)| process.replica().store().stats()).collect();
         let losses =
@@ -159,7 +171,9 @@ impl Cluster {
     /// Returns the hint counts of all processes, including those that have ended.
     pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
         let mut counts = self.clients.hints_of_gone.clone();
-        self.processes().for_each(|(_, process)| counts.add(&process.node.hints().counts()));
+        for (_, process) in self.processes() {
+            counts.add(&process.node.hints().counts());
+        }
         counts
     }
 }
@@ -167,7 +181,8 @@ impl Cluster {
 impl Simulation {
     pub(in crate::cluster) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
         let report = |loss: &HiddenWrite| {
-            let (lost, winner) = (self.write_summary(&loss.lost), self.write_summary(&loss.winner));
+            let lost = self.write_summary(&loss.lost);
+            let winner = self.write_summary(&loss.winner);
             LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
         };
         losses.map(report).collect()
@@ -175,7 +190,8 @@ impl Simulation {
 
     pub(in crate::cluster) fn write_summary(&self, write: &TimedWrite) -> WriteSummary {
         let value = write.value.as_ref().map(|value| value.to_vec());
-        let (version, through) = (write.version, self.label(write.version.coordinator));
+        let version = write.version;
+        let through = self.label(version.coordinator);
         WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
     }
 }

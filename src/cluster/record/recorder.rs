@@ -56,14 +56,17 @@ impl Cluster {
 
     /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
     pub fn recording(&self, title: &str) -> Recording {
-        let (mut events, mut only_counted) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut only_counted = 0;
         if let Some(Recorder { transcript, tape, typed, .. }) = self.recorder.as_deref() {
             events.extend(transcript.iter().map(|(_, event)| event.clone()));
             events.extend(tape.events(self.now).chain(typed.events.iter().cloned()));
             only_counted = tape.only_counted();
         }
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
-        let (seed, event_hash) = (Some(self.config.seed.to_string()), Some(format!("{:016x}", self.event_hash())));
+
+        let seed = Some(self.config.seed.to_string());
+        let event_hash = Some(format!("{:016x}", self.event_hash()));
         let header = RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.now, only_counted };
         Recording { header, events }
     }
@@ -85,7 +88,11 @@ impl Cluster {
 
     /// Replaces the last entry of the transcript, and keeps its time.
     pub fn amend_transcript(&mut self, event: RecordedEvent) {
-        self.record(|recorder, _| recorder.transcript.back_mut().map(|(_, last)| last.event = event));
+        self.record(|recorder, _| {
+            if let Some((_, last)) = recorder.transcript.back_mut() {
+                last.event = event;
+            }
+        });
     }
 
     /// Returns the position of the last entry of the transcript.
@@ -98,7 +105,10 @@ impl Cluster {
         let (Some(new), Some(old)) = (&mut self.recorder, &mut original.recorder) else { return };
         new.transcript = std::mem::take(&mut old.transcript);
         new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.simulation.now);
-        new.transcript.iter_mut().for_each(|(_, event)| event.sequence = event.sequence.min(new.tape.sequence));
+        // The replay may have fewer events than the original. No entry may sort after events that are still to come.
+        for (_, event) in &mut new.transcript {
+            event.sequence = event.sequence.min(new.tape.sequence);
+        }
     }
 
     /// Calls `act` if the cluster is recording.
@@ -116,7 +126,8 @@ impl Cluster {
 
 impl Recorder {
     pub fn between_commands(&mut self, sim: &Simulation) {
-        (self.typed_left, self.logs.commits_left) = (TYPED_PER_COMMAND, COMMITS_PER_COMMAND);
+        self.typed_left = TYPED_PER_COMMAND;
+        self.logs.commits_left = COMMITS_PER_COMMAND;
         self.record_untyped_writes(sim);
         self.record_state(sim, true);
     }
@@ -136,8 +147,10 @@ impl Recorder {
         if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(sim, &mut self.tape);
         }
-        self.state.record_details(sim, &mut self.tape, is_forced || !self.marks.is_empty());
-        self.logs.record(sim, &mut self.tape, is_forced || !self.marks.is_empty());
+        // A mark follows the state that it describes, so that state must not wait for the rate limit.
+        let is_forced = is_forced || !self.marks.is_empty();
+        self.state.record_details(sim, &mut self.tape, is_forced);
+        self.logs.record(sim, &mut self.tape, is_forced);
         self.tape.keep(sim.now, self.marks.drain(..));
     }
 
@@ -146,17 +159,24 @@ impl Recorder {
             "commit" | "upkeep" => {
                 self.is_state_stale |= event.what == "failed";
                 self.logs.on_commit(sim, &mut self.tape);
-                return self.state.figures_limit.has_changed = true;
+                self.state.figures_limit.has_changed = true;
+                return;
             }
             "hint" => return self.on_hint(sim, event),
             "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
-                return self.state.views_limit.has_changed = true;
+                self.state.views_limit.has_changed = true;
+                return;
             }
-            "fault" | "heal" | "stage" | "change" | "stop" => return self.is_state_stale = true,
+            "fault" | "heal" | "stage" | "change" | "stop" => {
+                self.is_state_stale = true;
+                return;
+            }
             "kill" if event.what.is_empty() => ("fault", "is killed"),
             "kill" => ("fault", "loses power"),
             "restart" => {
-                event.node.into_iter().for_each(|node| self.record_keys(sim, node, "restart"));
+                if let Some(node) = event.node {
+                    self.record_keys(sim, node, "restart");
+                }
                 ("heal", "restarts")
             }
             "elect" => ("election", &*format!("is elected leader of term {}", event.number)),
@@ -164,16 +184,20 @@ impl Recorder {
             "remove" => ("ring", "begins to leave the ring"),
             _ => return,
         };
+
         self.is_state_stale = true;
-        self.marks.push(mark(kind, format!("{} {what}", event.node.map(|node| sim.label(node)).unwrap_or_default())));
+        let label = event.node.map(|node| sim.label(node)).unwrap_or_default();
+        self.marks.push(mark(kind, format!("{label} {what}")));
     }
 
     fn on_hint(&mut self, sim: &Simulation, event: &TraceEvent) {
         self.state.figures_limit.has_changed = true;
         let key = event.key.as_ref().filter(|key| self.follows(key));
         let (Some(node), Some(target), Some(key)) = (event.node, event.peer, key) else { return };
-        let (node, target, group) =
-            (sim.shared_label(node), sim.shared_label(target), GroupId::Single(self.tape.sequence));
+
+        let node = sim.shared_label(node);
+        let target = sim.shared_label(target);
+        let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
         self.tape.push(group, sim.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
     }
@@ -181,28 +205,42 @@ impl Recorder {
     /// Records that a message leaves, and returns its number.
     pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) -> u32 {
         self.tape.count(sim.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
+        // The numbers wrap around to 1, since 0 is `UNRECORDED`.
         self.messages = self.messages.checked_add(1).unwrap_or(1);
-        let (id, op) = (self.messages, operation_of(envelope));
+        let id = self.messages;
+        let op = operation_of(envelope);
         let group = op.map_or(GroupId::Message(id), GroupId::Operation);
-        match envelope.key() {
-            _ if op.is_some() || !envelope.travels() => {}
-            _ if envelope.is_chatter() => self.tape.offer(group, Sample::Gossip),
-            Some(key) if self.follows(key) => self.tape.offer(group, Sample::TypedKeys),
-            _ => self.tape.offer(group, Sample::Background),
+
+        // A message of an operation stays or goes with that operation. Any other is sampled on its own.
+        if op.is_none() && envelope.travels() {
+            let sample = if envelope.is_chatter() {
+                Sample::Gossip
+            } else if envelope.key().is_some_and(|key| self.follows(key)) {
+                Sample::TypedKeys
+            } else {
+                Sample::Background
+            };
+            self.tape.offer(group, sample);
         }
         if !self.tape.has_room(group) {
             return UNRECORDED;
         }
-        let (from, to) = (sim.shared_label(envelope.from), sim.shared_label(envelope.to));
-        let (what, key, version) = (envelope.name(), envelope.key().map(text), envelope.body.version().map(AsText));
+
+        let from = sim.shared_label(envelope.from);
+        let to = sim.shared_label(envelope.to);
+        let what = envelope.name();
+        let key = envelope.key().map(text);
+        let version = envelope.body.version().map(AsText);
         self.tape.push(group, sim.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
         id
     }
 
     /// Records that the message with the number `id` has arrived or is lost.
     pub fn on_arrive(&mut self, sim: &Simulation, envelope: &Envelope, id: u32, trace_kind: &str) {
+        if id == UNRECORDED {
+            return;
+        }
         let fate = match trace_kind {
-            _ if id == UNRECORDED => return,
             "drop" => "dropped",
             "cut" => "cut",
             _ => "delivered",
@@ -228,9 +266,13 @@ impl Recorder {
         } else {
             self.logs.commits_left = 0;
         }
-        let (node, needed) = (sim.shared_label(coordinator), level.need(replicas.len()));
+
+        let node = sim.shared_label(coordinator);
+        let needed = level.need(replicas.len());
         let replicas = replicas.iter().map(|node| sim.shared_label(*node)).collect();
-        let (token, key, value) = (format!("{:016x}", key.token().0), text(key), value.map(ShortValue::text));
+        let token = format!("{:016x}", key.token().0);
+        let key = text(key);
+        let value = value.map(ShortValue::text);
         let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
         self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Start(Box::new(start)));
     }
@@ -257,12 +299,20 @@ impl Recorder {
             ) => (acks.clone(), None, None, None),
             Err(_) => (Vec::new(), None, None, None),
         };
-        let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(|error| error.code().name()));
+        let value = value.map(ShortValue::text);
+        let error = answer.as_ref().err().map(|error| error.code().name());
         let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), sim.now, || end);
-        self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(OpReport::Written(_)))));
-        let [ok, failed, stale] = [answer.is_ok(), answer.is_err(), missed.is_some()].map(u64::from);
+
+        // A read has a version too, but `writer_of` must find only the operation that wrote it.
+        let is_write = matches!(answer, Ok(OpReport::Written(_)));
+        self.tape.end_operation(op, if is_write { version } else { None });
+
+        let ok = u64::from(answer.is_ok());
+        let failed = u64::from(answer.is_err());
+        let stale = u64::from(missed.is_some());
         self.tape.count(sim.now, Activity { ok, failed, stale, ..Activity::default() });
+
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
             let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
@@ -279,10 +329,14 @@ impl Recorder {
         let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
         for ((losses, why), known) in kinds.into_iter().zip(known) {
-            let Some(loss) = losses.newest.back().filter(|_| losses.count > known) else { continue };
+            if losses.count <= known {
+                continue;
+            }
+            let Some(loss) = losses.newest.back() else { continue };
             self.tape.count(sim.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
-                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&sim.write_summary(write)));
+                let lost = written(&sim.write_summary(&loss.lost));
+                let winner = written(&sim.write_summary(&loss.winner));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
             let versions = [Some(loss.lost.version), Some(loss.winner.version)];
@@ -301,20 +355,27 @@ impl Recorder {
         describe: impl FnOnce() -> String,
     ) {
         let rank = self.tape.draw(sample);
+        // A typed operation is shown anyway, so it gets its mark even if the sample does not take it.
         if rank.is_none() && !self.tape.is_typed(op) {
             return;
         }
+
         let writer = |version: &Option<Version>| version.map_or(Some(op), |version| self.tape.writer_of(version));
         let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
-        for (op, rank) in involved.iter().filter_map(|op| op.zip(rank)) {
-            self.tape.place(GroupId::Operation(op), sample, rank);
+        if let Some(rank) = rank {
+            // With one rank they all leave the sample at the same time.
+            for &op in involved.iter().flatten() {
+                self.tape.place(GroupId::Operation(op), sample, rank);
+            }
         }
+
         let kind = match sample {
             Sample::Stale => "stale",
             Sample::Lost => "lost",
             _ => "failed",
         };
-        let (key, ops) = (Some(text(key)), involved.into_iter().map_while(|op| op).collect());
+        let key = Some(text(key));
+        let ops = involved.into_iter().map_while(|op| op).collect();
         self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
     }
 

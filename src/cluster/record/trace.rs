@@ -56,10 +56,11 @@ impl TraceEvent {
 impl Trace {
     /// Hashes an event, and keeps it among the latest.
     pub fn record(&mut self, event: TraceEvent) {
-        let [node, peer] = [event.node, event.peer].map(|node| node.map_or(u64::MAX, |node| u64::from(node.0)));
-        let numbers = [event.at.0, node, peer, event.number, event.digest];
+        let number_of = |node: Option<NodeId>| node.map_or(u64::MAX, |node| u64::from(node.0));
+        let numbers = [event.at.0, number_of(event.node), number_of(event.peer), event.number, event.digest];
         self.hash_fields(numbers, [event.kind, event.what], event.key.as_ref());
         self.total += 1;
+
         if !self.is_hash_only {
             if !ROUTINE_KINDS.contains(&event.kind) {
                 push_bounded(&mut self.landmarks, event.clone(), KEPT_LANDMARKS);
@@ -70,7 +71,9 @@ impl Trace {
 
     /// Drops the events kept so far, and keeps no more.
     pub fn keep_only_hash(&mut self) {
-        (self.latest, self.landmarks, self.is_hash_only) = (VecDeque::new(), VecDeque::new(), true);
+        self.latest = VecDeque::new();
+        self.landmarks = VecDeque::new();
+        self.is_hash_only = true;
     }
 
     /// Returns true after [`Trace::keep_only_hash`].
@@ -113,6 +116,8 @@ impl Trace {
         };
         let is_landmark = kind.is_some_and(|kind| !ROUTINE_KINDS.contains(&&*kind.to_ascii_lowercase()));
         let kept = if is_landmark { &self.landmarks } else { &self.latest };
+
+        // The search runs backwards, so that the limit keeps the newest events.
         let mut events: Vec<_> = kept.iter().rev().filter(matches).take(limit).collect();
         events.reverse();
         events

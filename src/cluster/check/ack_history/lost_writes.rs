@@ -66,7 +66,8 @@ pub struct HiddenWrites {
 
 impl TimedWrite {
     pub(super) fn new(entry: &Entry) -> TimedWrite {
-        let (version, hash) = (entry.version, entry.value.as_deref().map(xxh3_64));
+        let version = entry.version;
+        let hash = entry.value.as_deref().map(xxh3_64);
         let value = entry.value.as_ref().filter(|value| value.len() <= MAX_VALUE_BYTES).cloned();
         TimedWrite { version, hash, value, began: version.time, acknowledged: version.time }
     }
@@ -103,15 +104,23 @@ impl AckHistory {
     pub fn missed(&self, key: &Key, found: (Option<Version>, bool), began: Time) -> Option<&TimedWrite> {
         let (version, has_value) = found;
         let write = self.newest(key).filter(|write| version < Some(write.version) && write.at() <= began)?;
-        ((has_value || !write.is_gone(began)) && !self.is_destroyed(key, write)).then_some(&write.summary)
+        // A read that finds no value is right if the write is a delete or has expired.
+        let is_noticeable = has_value || !write.is_gone(began);
+        (is_noticeable && !self.is_destroyed(key, write)).then_some(&write.summary)
     }
 
     /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported: all of them, or only
     /// those of a key that a version `hides`.
     pub fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
         let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by);
-        let losses = self.lost_to_conflict.newest.iter_mut().filter(|loss| is_meant(loss));
-        losses.filter_map(|loss| (!std::mem::replace(&mut loss.is_reported, true)).then(|| loss.clone())).collect()
+        let mut unreported = Vec::new();
+        for loss in &mut self.lost_to_conflict.newest {
+            if is_meant(loss) && !loss.is_reported {
+                loss.is_reported = true;
+                unreported.push(loss.clone());
+            }
+        }
+        unreported
     }
 
     /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node has a version or a
@@ -128,7 +137,8 @@ impl AckHistory {
             let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.version);
             (newest.summary.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
         });
-        WriteStart { at: now, newest, indeterminate: history.and_then(|key| key.indeterminate.as_deref()).cloned() }
+        let indeterminate = history.and_then(|history| history.indeterminate.as_deref()).cloned();
+        WriteStart { at: now, newest, indeterminate }
     }
 
     /// Notes that a write may or may not take effect.
@@ -151,22 +161,30 @@ impl AckHistory {
         now: Time,
     ) {
         self.writes += 1;
-        (write.summary.began, write.summary.acknowledged) = (start.at, now);
+        write.summary.began = start.at;
+        write.summary.acknowledged = now;
+
+        // This comes first: it compares with the newest acknowledged write, which this one may replace.
         self.detect_loss(key, &write, &start, newer);
         self.acknowledged(key, write);
         self.sweep(now);
     }
 
     fn detect_loss(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart, newer: Option<Version>) {
+        // Clock skew. An indeterminate write counts only if a replica has reported its version or a newer one.
         let indeterminate = start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
         let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
         if let Some(winner) = earlier.find(|earlier| earlier.version > write.version) {
-            return self.lost_to_skew.push(key, &write.summary, winner);
+            self.lost_to_skew.push(key, &write.summary, winner);
+            return;
         }
+
+        // A conflict. The holders noted at the start count only if they held the write that is the newest now.
         let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else { return };
         let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
         let had_other = |node| other.confirmed.contains(node) || holders.is_some_and(|(_, nodes)| nodes.contains(node));
-        if other.summary.hash != write.summary.hash && !write.confirmed.as_slice().iter().copied().any(had_other) {
+        let could_see_other = write.confirmed.as_slice().iter().copied().any(had_other);
+        if other.summary.hash != write.summary.hash && !could_see_other {
             let (lost, winner) = if write.version < other.version { (write, other) } else { (other, write) };
             self.lost_to_conflict.push(key, &lost.summary, &winner.summary);
         }

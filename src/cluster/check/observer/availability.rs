@@ -27,7 +27,13 @@ impl Checkers {
         answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
-        let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
+        let Some(observer) = &self.observer else { return };
+        // The limits on loss and latency assume that an operation has a second for its retries.
+        if sim.config.timeout < Time::SECOND {
+            return;
+        }
+
+        // These are the excuses for an overtaken write; see the caveats of this module.
         let overtaken = observer.overtaken.get(&answer.operation);
         let is_overtaken =
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
@@ -35,15 +41,19 @@ impl Checkers {
         let half_time = started.plus(Time(sim.config.timeout.0 / 2));
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || sim.faults.clock_set_back > half_time && was_refused_late();
+
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
-                return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
+                self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
+                return;
             }
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
+
+        // The operation has failed. That is a violation only if all that it needed was in order before it began.
         let impairments = &observer.impairments;
         let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
         let able_since = impairments.running_since(sim, coordinator).max(hindered_until);
@@ -61,6 +71,7 @@ impl Checkers {
     /// Notes that a fault or a process has begun or ended.
     pub fn on_faults_changed(&mut self, sim: &Simulation) {
         let Some(observer) = &mut self.observer else { return };
+        // Confirmations age first: once a node counts as impaired, the time for which it has run is no longer known.
         for (node, confirmations) in &mut observer.confirmed {
             confirmations.age(observer.impairments.running_since(sim, *node), sim.now);
         }
@@ -111,9 +122,11 @@ impl Impairments {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
         let reachable = self.running_since(sim, replica).max(self.ended(&cuts));
         if answer.outcome.is_err() {
+            // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
             let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
             return reachable.max(gossip).max(self.running_since(sim, coordinator)).plus(sim.belief_bound());
         }
+
         // A delete reads first, which may use up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
@@ -123,12 +136,17 @@ impl Impairments {
     fn update(&mut self, sim: &Simulation) {
         let network = &sim.network;
         let mut lasting: Vec<Impairment> = network.cuts.iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
-        let mut add_if = |is_on: bool, impairment| lasting.extend(is_on.then_some(impairment));
+        let mut add_if = |is_on: bool, impairment: Impairment| {
+            if is_on {
+                lasting.push(impairment);
+            }
+        };
         add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
         add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
         for (&node, host) in sim.nodes.iter() {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
+            // Healing the disk does not revive a log that has failed, so this lasts until the process ends.
             add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(sim.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(sim.is_recovering(node), Impairment::Recovering(node));
@@ -139,7 +157,11 @@ impl Impairments {
                 add_if(impairs, if breaks_disk { disk } else { Impairment::Absent(node) });
             }
         }
-        self.ended.values_mut().for_each(|ended| *ended = sim.now.min(*ended));
+
+        // Every impairment ends now at the latest. Those that still last are then set back to `NEVER`.
+        for ended in self.ended.values_mut() {
+            *ended = sim.now.min(*ended);
+        }
         self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
     }
 }

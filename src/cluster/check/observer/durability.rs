@@ -86,15 +86,26 @@ impl Checkers {
     pub fn on_reply(&mut self, sim: &Simulation, envelope: &Envelope) {
         let Body::Answer(reply) = &envelope.body else { return };
         let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply else { return };
-        let (node, request) = (envelope.from, (envelope.to, envelope.request_id));
+        let node = envelope.from;
+        let request = (envelope.to, envelope.request_id);
+
+        // One answer can confirm many versions. Each pass borrows the observer anew, since `lacks` needs all of `self`.
         while let Some(observer) = &mut self.observer {
             let confirmations = observer.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
-                confirmations.has_lost_power &= sim.sound_replica(node).is_none();
-                return confirmations.keys.values_mut().for_each(|known| known.synced = known.due);
+                if sim.sound_replica(node).is_some() {
+                    confirmations.has_lost_power = false;
+                }
+                // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.
+                for known in confirmations.keys.values_mut() {
+                    known.synced = known.due;
+                }
+                return;
             }
+
             let Some(index) = confirmations.unanswered.iter().position(|(id, ..)| *id == request) else { return };
-            let (_, key, confirmation @ (version, _)) = confirmations.unanswered.swap_remove(index);
+            let (_, key, confirmation) = confirmations.unanswered.swap_remove(index);
+            let (version, _) = confirmation;
             if reply.is_ok() {
                 confirmations.confirm(&key, confirmation, sim);
                 if self.lacks(sim, node, &key, confirmation) {
@@ -102,6 +113,7 @@ impl Checkers {
                     self.violations.report(sim, [Finding::new("KV-2", &[node], what)]);
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
+                // A clear or a repair has overtaken the write. AV-1 needs to know that.
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
                     observer.overtaken.entry(operation).or_default().insert(version, sim.now);
@@ -113,11 +125,16 @@ impl Checkers {
     /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to another node.
     fn lacks(&self, sim: &Simulation, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
         let held = sim.version_at(node, key);
-        let Some(observer) = self.observer.as_ref().filter(|_| held < Some(version)) else { return false };
+        if held >= Some(version) {
+            return false;
+        }
+        let Some(observer) = &self.observer else { return false };
+
         let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, sim.latest_clock()));
         let cleared_there = sim.topology_at(node).map(|topology| topology.record().cleared_before);
         let is_cleared = Some(version) <= cleared_there || version <= sim.topology.record().cleared_before;
-        let is_gone = held.is_none() && is_deleted || is_cleared;
+        // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.
+        let is_gone = (held.is_none() && is_deleted) || is_cleared;
         !is_gone && observer.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
     }
 
@@ -126,22 +143,29 @@ impl Checkers {
         let Some(confirmations) = self.confirmations(node) else { return };
         confirmations.has_lost_power = true;
         confirmations.unsynced.clear();
-        confirmations.keys.values_mut().for_each(|known| known.due = known.synced);
+        for known in confirmations.keys.values_mut() {
+            known.due = known.synced;
+        }
     }
 
     /// Notes that the disk of a node without power was damaged.
     pub fn on_damage(&mut self, node: NodeId) {
         let Some(confirmations) = self.confirmations(node) else { return };
         confirmations.was_damaged = true;
-        confirmations.keys.values_mut().for_each(|known| (known.due, known.synced) = (None, None));
+        for known in confirmations.keys.values_mut() {
+            known.due = None;
+            known.synced = None;
+        }
     }
 
     /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault may take.
     pub fn on_restart(&mut self, sim: &Simulation, node: NodeId, found_damage: bool) {
         let Some(confirmations) = self.confirmations(node) else { return };
         confirmations.unanswered.clear();
+
+        // Recovering is normal after a power loss that could take unsynced writes. A lost vote never is.
         let may_have_lost = confirmations.has_lost_power && sim.config.sync != SyncPolicy::Always;
-        let has_lost_data = sim.has_lost_vote(node) || sim.is_recovering(node) && !may_have_lost;
+        let has_lost_data = sim.has_lost_vote(node) || (sim.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let what = "finds its log damaged, but no fault has damaged it";
             self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
@@ -162,16 +186,23 @@ impl Checkers {
     /// Returns the losses of a running node that no injected fault explains.
     pub fn losses_of(&self, sim: &Simulation, node: NodeId) -> Vec<Finding> {
         let (Some(observer), Some(store)) = (&self.observer, sim.store(node)) else { return Vec::new() };
-        let has_stopped =
-            store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER;
-        let stopped = || Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault");
-        let keys = observer.confirmed.get(&node).into_iter().flat_map(|confirmations| &confirmations.keys);
-        let lost = keys.filter_map(|(key, known)| {
-            let (version, _) = known.due.filter(|due| self.lacks(sim, node, key, *due))?;
-            let what = format!("confirmed {version} of {}, but has lost it, and no fault explains that", shown(key));
-            Some(Finding::new("KV-2", &[node], what))
-        });
-        has_stopped.then(stopped).into_iter().chain(lost).collect()
+        let mut findings = Vec::new();
+        if store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
+            findings.push(Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault"));
+        }
+
+        let Some(confirmations) = observer.confirmed.get(&node) else { return findings };
+        for (key, known) in &confirmations.keys {
+            if let Some(due) = known.due
+                && self.lacks(sim, node, key, due)
+            {
+                let (version, _) = due;
+                let what =
+                    format!("confirmed {version} of {}, but has lost it, and no fault explains that", shown(key));
+                findings.push(Finding::new("KV-2", &[node], what));
+            }
+        }
+        findings
     }
 
     /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write that a majority
@@ -180,6 +211,7 @@ impl Checkers {
         self.on_faults_changed(sim);
         self.hit(Probe::Restored, 1);
         let (Some(observer), Some(process)) = (&self.observer, sim.process(node)) else { return };
+
         let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
             let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
             let owners = sim.topology.replicas(key.token());
@@ -196,10 +228,16 @@ impl Checkers {
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
     /// version of each key on the other nodes.
     pub fn on_forced_removal(&mut self, sim: &Simulation, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
-        let mut live = self.acks.live(sim.latest_clock()).filter(|_| self.observer.is_some());
+        // Only the observer knows which versions a node has ever held.
+        if self.observer.is_none() {
+            return;
+        }
+
+        let mut live = self.acks.live(sim.latest_clock());
         let missing = live.find(|(key, write)| {
             let explains = |&node: &NodeId| {
-                (dead.contains(&node) || sim.sound_replica(node).is_none()) && self.has_held(node, key, write.version)
+                let cannot_give = dead.contains(&node) || sim.sound_replica(node).is_none();
+                (cannot_give && self.has_held(node, key, write.version))
                     || self.acks.may_have_lost(sim, node, key, write.version)
             };
             held.get(*key).copied() < self.acks.due(key) && !sim.labels.keys().any(explains)

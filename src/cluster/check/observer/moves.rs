@@ -18,7 +18,9 @@ impl Checkers {
     /// MOVE-1: checks a write that a coordinator is about to acknowledge.
     pub fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
         let (Some(observer), Some(entry)) = (&mut self.observer, &answer.written) else { return };
-        let write @ QuorumClaim { key, version, epoch, .. } = claim(coordinator, answer, entry.version);
+        let write = claim(coordinator, answer, entry.version);
+        let QuorumClaim { key, version, epoch, .. } = write;
+
         // A clear or a repair may have deleted it since the node confirmed it.
         let is_deleted =
             |replica: &Replica| Some(version) <= observer.floor && replica.knows_deleted(key, version).is_some();
@@ -37,6 +39,7 @@ impl Checkers {
             let is_sound = |replica| sim.holds(node, key, version) || is_deleted(replica) || awaits_copy(replica);
             sim.replica_at_epoch(node, epoch).is_none_or(is_sound) || self.acks.may_have_lost(sim, node, key, version)
         };
+
         let findings = observer.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
         self.violations.report(sim, findings);
     }
@@ -47,6 +50,7 @@ impl Checkers {
         if let Request::Promise { version, .. } = request {
             observer.floor = observer.floor.max(Some(*version));
         }
+
         let Request::Discard { epoch, ranges } = request else { return };
         let Some(process) = sim.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
         let on_disk = sim.durable_versions();
@@ -60,28 +64,57 @@ impl Checkers {
 impl Observer {
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
     pub(super) fn on_stage(&mut self, sim: &Simulation, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
-        let (epoch, to_copy) = (topology.epoch(), std::mem::take(&mut self.to_copy));
-        let stage = topology.stage().filter(|_| topology.record().dead.is_empty());
-        if stage == Some(Stage::Copying) {
-            for (key, write) in acks.acked() {
-                let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, write.version);
-                if self.moves.is_to_be_copied(epoch, key.token(), holds) {
-                    let holders = sim.nodes.iter().filter(|(node, _)| holds(**node));
-                    let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
-                    self.to_copy.push((key.clone(), write.version, holders));
-                }
+        let epoch = topology.epoch();
+        // The list lasts for one epoch, so an aborted change leaves nothing for the next one.
+        let to_copy = std::mem::take(&mut self.to_copy);
+        // A forced removal is not checked, since it does not ask the dead.
+        if !topology.record().dead.is_empty() {
+            return Vec::new();
+        }
+
+        match topology.stage() {
+            Some(Stage::Copying) => {
+                self.note_versions_to_copy(sim, acks, epoch);
+                Vec::new()
+            }
+            Some(Stage::ReadBoth) => self.check_copied(sim, acks, epoch, to_copy),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Notes the acknowledged versions that a quorum of the old owners holds.
+    fn note_versions_to_copy(&mut self, sim: &Simulation, acks: &AckHistory, epoch: Epoch) {
+        for (key, write) in acks.acked() {
+            let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, write.version);
+            if self.moves.is_to_be_copied(epoch, key.token(), holds) {
+                let holders = sim.nodes.iter().filter(|(node, _)| holds(**node));
+                let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
+                self.to_copy.push((key.clone(), write.version, holders));
             }
         }
-        let (on_disk, mut findings) = (sim.durable_versions(), Vec::new());
-        for (key, version, holders) in to_copy.into_iter().filter(|_| stage == Some(Stage::ReadBoth)) {
+    }
+
+    /// MOVE-2: checks that a quorum of the new owners holds each version that was to be copied.
+    fn check_copied(
+        &mut self,
+        sim: &Simulation,
+        acks: &AckHistory,
+        epoch: Epoch,
+        to_copy: Vec<VersionToCopy>,
+    ) -> Vec<Finding> {
+        let on_disk = sim.durable_versions();
+        let mut findings = Vec::new();
+        for (key, version, holders) in to_copy {
             let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(sim.latest_clock())) else { continue };
             let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
                 sim.holds(node, &key, version)
-                    || sim.sound_replica(node).is_none() && (had(node) || acks.may_have_lost(sim, node, &key, version))
-                    || sim.is_down(node) && on_disk(node, &key) >= Some(version)
+                    || (sim.sound_replica(node).is_none()
+                        && (had(node) || acks.may_have_lost(sim, node, &key, version)))
+                    || (sim.is_down(node) && on_disk(node, &key) >= Some(version))
             };
+
             // A version that was never committed ends with its process. KV-2 checks what a restart may take.
             let is_same_process = |node| holders.get(&node) == sim.nodes.get(&node).map(|host| &host.generation);
             let has_kept = |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
@@ -104,7 +137,9 @@ impl Observer {
         if copy.version <= sim.topology.record().cleared_before {
             return None;
         }
-        let (key, write) = (copy.key, acks.newest(copy.key));
+
+        let key = copy.key;
+        let write = acks.newest(key);
         let was_durable = |node, version| acks.may_have_lost(sim, node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
@@ -117,13 +152,14 @@ impl Observer {
                     && sim.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
             let counts =
-                |node| has_confirmed(node) && holds(node) || was_durable(node, copy.version) || has_purged(node);
+                |node| (has_confirmed(node) && holds(node)) || was_durable(node, copy.version) || has_purged(node);
             return self.moves.on_dropped(&copy, counts);
         }
+
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
         let write = write.filter(|write| !write.is_gone(sim.latest_clock()) && !write.confirmed.is_empty())?;
         let version = acks.due(key)?;
-        let holds = |node| sim.holds(node, key, version) || sim.is_down(node) && write.confirmed.contains(node);
+        let holds = |node| sim.holds(node, key, version) || (sim.is_down(node) && write.confirmed.contains(node));
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }
@@ -146,8 +182,10 @@ impl Simulation {
 
     /// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
     fn holds(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let Some(store) = self.store(node) else { return false };
         let range = [TokenRange { first: key.token(), last: key.token() }];
-        let mut entries = self.store(node).into_iter().flat_map(|store| store.versions(&range, None, usize::MAX).0);
-        entries.any(|(held_key, held)| held_key == *key && held >= version)
+        // Several keys can have one token, so the key is compared too.
+        let entries = store.versions(&range, None, usize::MAX).0;
+        entries.into_iter().any(|(held_key, held)| held_key == *key && held >= version)
     }
 }

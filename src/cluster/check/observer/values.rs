@@ -22,7 +22,8 @@ pub(in crate::cluster) struct IncomingVersion {
 impl Cluster {
     /// KV-10: checks the version that a coordinator gives a write of `key`.
     pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
-        let (sim, Checkers { observer, values, violations, .. }) = (&self.simulation, &mut self.checkers);
+        let sim = &self.simulation;
+        let Checkers { observer, values, violations, .. } = &mut self.checkers;
         if observer.is_some() && !sim.is_served {
             let held = sim.version_at(node, key).filter(|held| !is_from_future(*held, sim.clients_now_at(node)));
             violations.report(sim, values.on_new_version(node, version, held));
@@ -31,9 +32,11 @@ impl Cluster {
 
     /// KV-6: checks a put that has definitely failed.
     pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let (sim, Checkers { observer, values, violations, acks, .. }) = (&self.simulation, &mut self.checkers);
+        let sim = &self.simulation;
+        let Checkers { observer, values, violations, acks, .. } = &mut self.checkers;
         let Some(Entry { version, .. }) = answer.written else { return };
         acks.on_failed(&answer.key, version);
+
         // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
         if sim.network.counts().duplicated == 0 && !sim.is_served {
             let holds = |node: &NodeId| observer.is_some() && sim.version_at(*node, &answer.key) == Some(version);
@@ -53,8 +56,13 @@ impl Checkers {
 
     /// KV-2: checks a write that a coordinator is about to acknowledge.
     pub fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
-        let Some(entry) = answer.written.as_ref().filter(|_| !sim.is_served) else { return };
-        let write @ QuorumClaim { key, version, epoch, .. } = claim(node, answer, entry.version);
+        if sim.is_served {
+            return;
+        }
+        let Some(entry) = &answer.written else { return };
+        let write = claim(node, answer, entry.version);
+        let QuorumClaim { key, version, epoch, .. } = write;
+
         let is_tombstone =
             |held: Option<Entry>| held.is_some_and(|held| held.version == version && held.value.is_none());
         let holds = |node: &NodeId| {
@@ -64,9 +72,10 @@ impl Checkers {
             sim.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
                 // It has expired since, and the tombstone of the same version is not in the log yet.
-                || entry.expires.is_some() && is_tombstone(replica.store().peek(key).ok().flatten())
+                || (entry.expires.is_some() && is_tombstone(replica.store().peek(key).ok().flatten()))
                 || self.acks.has_lost(*node, key, version)
         };
+
         let owners = self.observer.as_ref().and_then(|observer| observer.moves.stable_owners(epoch, key.token()));
         let confirmed = owners.iter().flat_map(Replicas::as_slice).filter(|node| answer.confirmed.contains(**node));
         let holders: Replicas = confirmed.copied().filter(holds).collect();
@@ -76,14 +85,16 @@ impl Checkers {
     /// KV-10: checks that no version from the future hides an acknowledged write that began at the time `started`.
     pub fn check_not_hidden(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, started: Time) {
         let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
-        let Some(earlier) = self.values.settled_before(answer.operation.0).filter(|it| *it > version) else { return };
+        let Some(earlier) = self.values.settled_before(answer.operation.0) else { return };
+        if earlier <= version {
+            return;
+        }
+
         // If a clock was set back meanwhile, the replicas may have answered while that version was still of the present.
         let is_future = is_from_future(earlier, sim.clients_now_at(node)) && sim.faults.clock_set_back < started;
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
-        if is_future
-            && is_kept
-            && !sim.labels.keys().any(|node| self.acks.may_have_lost(sim, *node, &answer.key, earlier))
-        {
+        let may_have_lost = |node: &NodeId| self.acks.may_have_lost(sim, *node, &answer.key, earlier);
+        if is_future && is_kept && !sim.labels.keys().any(may_have_lost) {
             let what = format!(
                 "acknowledges {version} of {}, which is hidden by the future-dated {earlier}",
                 shown(&answer.key)
@@ -94,13 +105,17 @@ impl Checkers {
 
     /// KV-5: checks the version that a coordinator is about to return to its client.
     pub fn on_returned(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, version: Version) {
-        let (Some(observer), read) = (&self.observer, claim(node, answer, version)) else { return };
+        let Some(observer) = &self.observer else { return };
+        let read = claim(node, answer, version);
         let holds = |node| self.has_held(node, read.key, version);
         let sets = || observer.moves.write_sets(read.epoch, read.key.token());
-        let finding = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
+
         // ONE is a majority of a single replica, but not of the two that it takes over from.
-        let finding = finding.filter(|_| sets().all(|owners| 2 * read.level.need(owners.len()) > owners.len()));
-        self.violations.report(sim, finding);
+        let is_majority = sets().all(|owners| 2 * read.level.need(owners.len()) > owners.len());
+        if is_majority {
+            let finding = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
+            self.violations.report(sim, finding);
+        }
     }
 
     /// KV-3: checks that the version which a read has `found` is not stale.
@@ -113,7 +128,7 @@ impl Checkers {
             // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
             bound > write.version
                 || bound <= sim.topology.record().cleared_before
-                || found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now))
+                || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
                 || self.acks.has_lost_majority(key, write, bound, is_unaware)
         };
         if !sim.is_served {
@@ -133,7 +148,8 @@ impl Checkers {
     /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
     pub fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
         if self.observer.is_some() && !self.acks.is_written(key, entry, sim.latest_clock()) {
-            let (key, version) = (shown(key), entry.version);
+            let key = shown(key);
+            let version = entry.version;
             let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
             self.violations.report(sim, [Finding::new("KV-4", &[node], what)]);
         }
@@ -165,13 +181,15 @@ impl Checkers {
     ) {
         for IncomingVersion { key, version, epoch, is_put, before } in versions {
             let (Some(observer), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
-            let (after, confirmations) = (sim.version_at(node, &key), observer.confirmed.entry(node).or_default());
+            let after = sim.version_at(node, &key);
+            let confirmations = observer.confirmed.entry(node).or_default();
             self.violations.report(sim, self.values.on_merged(node, before, after));
             if after != before {
                 confirmations.on_held(&key, after);
                 let misplaced = observer.moves.on_taken(node, process.replica().topology_epoch(), key.token());
                 self.violations.report(sim, misplaced);
             }
+
             // The answer to a page does not say which of its versions a floor has refused.
             if is_put || after.is_some() || Some(version) > observer.floor {
                 confirmations.unanswered.push((request, key, (version, epoch)));

@@ -38,7 +38,10 @@ impl fmt::Display for VoterPromises {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let vote = self.vote.map_or_else(|| "no vote".to_owned(), |node| format!("a vote for node {}", node.0));
         write!(f, "term {} with {vote}", self.term)?;
-        self.accepted.map_or(Ok(()), |(term, epoch)| write!(f, " and epoch {} of term {term}", epoch.0))
+        if let Some((term, epoch)) = self.accepted {
+            write!(f, " and epoch {} of term {term}", epoch.0)?;
+        }
+        Ok(())
     }
 }
 
@@ -78,10 +81,15 @@ impl ElectionChecker {
             let what = format!("sends its vote in term {term}, but its disk holds {on_disk}");
             findings.push(Finding::new("ELECT-1", &[voter, candidate], what));
         }
+
         let first = *self.votes.entry((term, voter)).or_insert(candidate);
-        if first != candidate && self.amnesiacs.contains(&voter) {
+        if first == candidate {
+            return findings;
+        }
+        if self.amnesiacs.contains(&voter) {
+            // The voter cannot know of its first vote, so neither it nor a second leader is at fault.
             self.split_terms.insert(term);
-        } else if first != candidate {
+        } else {
             let what = format!("votes for both in term {term}");
             findings.push(Finding::new("ELECT-1", &[voter, first, candidate], what));
         }
@@ -139,21 +147,24 @@ impl ElectionChecker {
         let is_stale = term < before.promised.term;
         self.stale += u64::from(is_stale);
         let what = || format!("a message of term {term} changed its state from {before} to {after}");
-        (has_fallen || is_stale && before != after).then(|| Finding::new("ELECT-2", &[node], what()))
+        (has_fallen || (is_stale && before != after)).then(|| Finding::new("ELECT-2", &[node], what()))
     }
 }
 
 /// ELECT-1: checks the present `leaders`, each with its term, against the readable `disks` of the voters.
 pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId, VoterPromises)]) -> Vec<Finding> {
-    let (mut checker, mut findings) = (ElectionChecker::default(), Vec::new());
+    let mut checker = ElectionChecker::default();
+    let mut findings = Vec::new();
     for &(leader, term) in leaders {
         findings.extend(checker.on_leader(leader, term));
         // A voter that has accepted a proposal of this term follows the leader, even if it voted for another node.
         let is_against = |disk: &VoterPromises| {
             let follows = disk.accepted.is_some_and(|(accepted, _)| accepted == term);
-            disk.term < term || disk.term == term && disk.vote.is_some_and(|vote| vote != leader) && !follows
+            let voted_for_other = disk.term == term && disk.vote.is_some_and(|vote| vote != leader);
+            disk.term < term || (voted_for_other && !follows)
         };
         let against = disks.iter().filter(|(_, disk)| is_against(disk)).count();
+        // A disk that cannot be read may hold a vote for the leader, so only those against it are counted.
         if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
             let what = format!("leads term {term}, but {against} of {voters} voters have no record of that on disk");
             findings.push(Finding::new("ELECT-1", &[leader], what));

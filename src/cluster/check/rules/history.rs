@@ -79,14 +79,19 @@ fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), 
     let zones = zones(key, observations)?.into_values();
     let (mut forward, backward): (Vec<_>, Vec<_>) = zones.partition(|zone| zone.earliest_finish < zone.latest_start);
     forward.sort_by_key(|zone| zone.earliest_finish);
+
+    // In this order, if any two forward zones overlap, then two neighbours do.
     let neighbours = forward.iter().zip(forward.iter().skip(1));
     // If no forward zones overlap, only the last one that begins before a backward zone can surround it.
     let nested = backward.iter().filter_map(|inner| {
         let earlier = forward.partition_point(|zone| zone.earliest_finish < inner.latest_start);
         Some((forward[..earlier].last()?, inner))
     });
-    let clash = neighbours.chain(nested).find(|(one, other)| other.earliest_finish < one.latest_start);
-    clash.map_or(Ok(()), |(one, other)| Err(Anomaly::Contradiction(key.clone(), one.value, other.value)))
+
+    match neighbours.chain(nested).find(|(one, other)| other.earliest_finish < one.latest_start) {
+        Some((one, other)) => Err(Anomaly::Contradiction(key.clone(), one.value, other.value)),
+        None => Ok(()),
+    }
 }
 
 fn zones<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
@@ -99,9 +104,12 @@ fn zones<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<BTreeMap
             return Err(Anomaly::WrittenTwice(key.clone(), value));
         }
     }
+
+    // Reads need a pass of their own, since a read may come before its write in the history.
     for &&Observation { start, finish, action, .. } in observations {
         let HistoryAction::Read(value) = action else { continue };
-        let (number, finish) = (value.unwrap_or_default(), finish.unwrap_or(u64::MAX));
+        let number = value.unwrap_or_default();
+        let finish = finish.unwrap_or(u64::MAX);
         let zone = zones.get_mut(&value).ok_or_else(|| Anomaly::Unwritten(key.clone(), number))?;
         if finish < zone.write_start {
             return Err(Anomaly::FromTheFuture(key.clone(), number));

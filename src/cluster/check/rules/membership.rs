@@ -65,7 +65,7 @@ impl MembershipChecker {
     /// MEM-3: checks that the incarnation which a node gossips never falls, and rises with each start.
     pub fn on_announced(&mut self, node: NodeId, started: Time, incarnation: u64) -> Option<Finding> {
         let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
-        let is_wrong = incarnation < last || incarnation == last && started != last_start;
+        let is_wrong = incarnation < last || (incarnation == last && started != last_start);
         let what = || format!("announces incarnation {incarnation}, but has already announced {last}");
         is_wrong.then(|| Finding::new("MEM-3", &[node], what()))
     }
@@ -114,9 +114,17 @@ impl MembershipChecker {
     /// dropped messages.
     pub fn on_damaged<T: PartialEq>(&mut self, node: NodeId, before: &(T, u64), after: &(T, u64)) -> Vec<Finding> {
         self.damaged += 1;
-        let believed = (before.0 != after.0).then_some("accepts damaged gossip");
-        let uncounted = (before.1 + 1 != after.1).then_some("does not count damaged gossip as dropped");
-        believed.into_iter().chain(uncounted).map(|what| Finding::new("MEM-5", &[node], what)).collect()
+        let (state_before, dropped_before) = before;
+        let (state_after, dropped_after) = after;
+
+        let mut findings = Vec::new();
+        if state_before != state_after {
+            findings.push(Finding::new("MEM-5", &[node], "accepts damaged gossip"));
+        }
+        if *dropped_before + 1 != *dropped_after {
+            findings.push(Finding::new("MEM-5", &[node], "does not count damaged gossip as dropped"));
+        }
+        findings
     }
 }
 

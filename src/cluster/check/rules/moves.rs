@@ -40,10 +40,14 @@ impl RebalanceChecker {
     /// Returns the ring of these members. Mostly it is shared with the epoch before.
     fn ring_of(&self, members: &[Member], copies: u8) -> Arc<NaiveRing> {
         let newest = self.chain.values().next_back().filter(|(record, ..)| record.copies == copies);
-        let known = newest.and_then(|(record, ring, next)| match &record.change {
-            _ if record.members == members => Some(ring),
-            Some((_, others)) if others == members => next.as_ref(),
-            _ => None,
+        let known = newest.and_then(|(record, ring, next)| {
+            if record.members == members {
+                return Some(ring);
+            }
+            match &record.change {
+                Some((_, coming)) if coming == members => next.as_ref(),
+                _ => None,
+            }
         });
         known.map_or_else(|| Arc::new(NaiveRing::new(members, copies)), Arc::clone)
     }
@@ -75,6 +79,7 @@ impl RebalanceChecker {
         if self.precedes_chain(record.epoch) {
             return None;
         }
+
         let wrong = self.chain.values().next_back().and_then(|(newest, ..)| wrong_step(newest, record));
         self.insert(record);
         wrong.map(|(invariant, what)| Finding::new(invariant, &[node], what))
@@ -90,6 +95,7 @@ impl RebalanceChecker {
     /// one set. An unknown epoch has none.
     pub fn write_sets(&self, epoch: Epoch, token: Token) -> impl Iterator<Item = Replicas> {
         let rings = self.chain.get(&epoch).map(|(record, ring, next)| {
+            // In the last stage only the new owners take writes.
             let is_retiring = matches!(record.change, Some((Stage::Retiring, _)));
             [(!is_retiring).then_some(ring), next.as_ref()]
         });
@@ -103,6 +109,7 @@ impl RebalanceChecker {
 
     /// RING-6: checks that a node which has stored a version is in a write set of its token.
     pub fn on_taken(&self, node: NodeId, epoch: Epoch, token: Token) -> Option<Finding> {
+        // An unknown epoch has no write sets, so every node would seem to be at fault.
         self.record(epoch)?;
         let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
         let what = || format!("accepts a key that it does not own at epoch {}", epoch.0);
@@ -112,8 +119,12 @@ impl RebalanceChecker {
     /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while its range moves.
     pub fn on_acknowledged(&mut self, write: &QuorumClaim, holds: impl Holds) -> Vec<Finding> {
         let QuorumClaim { node, key, version, epoch: Epoch(epoch), level } = *write;
-        let moving = self.chain.get(&write.epoch).filter(|rings| !matches!(rings.0.change, Some((Stage::Retiring, _))));
-        let Some((_, old, Some(new))) = moving else { return Vec::new() };
+        let Some((record, old, Some(new))) = self.chain.get(&write.epoch) else { return Vec::new() };
+        // In the last stage the old owners take no more writes.
+        if matches!(record.change, Some((Stage::Retiring, _))) {
+            return Vec::new();
+        }
+
         self.writes += 1;
         let check = |(which, ring): (&str, &Arc<NaiveRing>)| {
             let (having, needed) = shortfall(level, &ring.owners(key.token()), &holds)?;
@@ -131,7 +142,8 @@ impl RebalanceChecker {
 
     /// MOVE-2: checks that a quorum of the new owners holds a version that was to be copied. Reads ask them from `epoch` on.
     pub fn on_copied(&mut self, epoch: Epoch, token: Token, version: Version, holds: impl Holds) -> Option<Finding> {
-        let owners = self.chain.get(&epoch)?.2.as_ref()?.owners(token);
+        let (_, _, next) = self.chain.get(&epoch)?;
+        let owners = next.as_ref()?.owners(token);
         self.copied += 1;
         let (having, _) = shortfall(Level::Quorum, &owners, holds)?;
         let what = format!("serve reads from epoch {} on, but only {having} of them hold {version}", epoch.0);
@@ -141,7 +153,8 @@ impl RebalanceChecker {
     /// MOVE-3: checks that no read needs a copy that is dropped, and that enough of the remaining owners hold it durably.
     pub fn on_dropped(&mut self, copy: &QuorumClaim, holds: impl Holds) -> Option<Finding> {
         self.dropped += 1;
-        let (mut sets, epoch) = (self.write_sets(copy.epoch, copy.key.token()), copy.epoch.0);
+        let epoch = copy.epoch.0;
+        let mut sets = self.write_sets(copy.epoch, copy.key.token());
         let what = match (sets.next(), sets.next()) {
             (None, _) => format!("drops copies at epoch {epoch}, which is not committed"),
             (_, Some(_)) => format!("drops copies at epoch {epoch}, while the old owners still serve reads"),
@@ -157,12 +170,16 @@ impl RebalanceChecker {
 /// Checks that `next` may be committed right after `last`. Returns the violated invariant and the reason.
 pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<(&'static str, String)> {
     let wrong = |name, why: &str| Some((name, format!("epoch {} after {}: {why}", next.epoch.0, last.epoch.0)));
+    if next.epoch.0 != last.epoch.0 + 1 {
+        return wrong("ELECT-1", "the epochs are not consecutive");
+    }
+    if next.next_node < last.next_node || next.cleared_before < last.cleared_before {
+        return wrong("ELECT-1", "it reverts committed state");
+    }
+
     let same_ring = next.members == last.members;
     match (&last.change, &next.change) {
-        _ if next.epoch.0 != last.epoch.0 + 1 => wrong("ELECT-1", "the epochs are not consecutive"),
-        _ if next.next_node < last.next_node || next.cleared_before < last.cleared_before => {
-            wrong("ELECT-1", "it reverts committed state")
-        }
+        // An empty ring has no data to move, so its first members need no stages.
         (None, None) if same_ring || last.members.is_empty() => None,
         (None, None) => wrong("MOVE-4", "the ring changes without going through the stages"),
         (None, Some((Stage::Fencing, _))) if same_ring => None,

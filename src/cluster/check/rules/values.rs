@@ -62,30 +62,43 @@ impl ValueChecker {
     /// KV-2: checks that enough `owners` hold an acknowledged write durably. Without owners the write is only noted:
     /// MOVE-1 checks it during a ring change, and nothing does without an observer.
     pub fn on_stored(&mut self, write: &QuorumClaim, owners: Option<Replicas>, holds: impl Holds) -> Option<Finding> {
-        let (key, version) = (shown(write.key), write.version);
+        let version = write.version;
         if is_majority(write.level) {
             let settled = self.settled.entry(write.key.clone()).or_insert(version);
             *settled = version.max(*settled);
         }
-        self.writes += u64::from(owners.is_some());
-        let (having, needed) = shortfall(write.level, &owners?, holds)?;
+
+        let owners = owners?;
+        self.writes += 1;
+        let (having, needed) = shortfall(write.level, &owners, holds)?;
+        let key = shown(write.key);
         let what = format!("acknowledges {version} of {key}, which {having} of its owners hold durably, not {needed}");
         Some(Finding::new("KV-2", &[write.node], what))
     }
 
     /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no later read misses it.
     pub fn on_returned(read: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Finding> {
+        // The number of owners decides, not the name of the level: TWO is a majority of three.
         let is_majority = 2 * needed(read.level, owners) > owners.len();
-        let (having, needed) = shortfall(Level::Quorum, owners, holds).filter(|_| is_majority)?;
-        let (key, version) = (shown(read.key), read.version);
+        if !is_majority {
+            return None;
+        }
+
+        let (having, needed) = shortfall(Level::Quorum, owners, holds)?;
+        let key = shown(read.key);
+        let version = read.version;
         let what = format!("returns {version} of {key}, which {having} of its owners hold, not {needed}");
         Some(Finding::new("KV-5", &[read.node], what))
     }
 
     /// Notes the start of an operation. `acked` is the newest version of its key that was acknowledged at any level.
     pub fn on_request(&mut self, operation: u64, key: &Key, level: Level, acked: Option<Version>) {
-        let bound = if is_majority(level) { self.settled.get(key).copied() } else { acked };
-        self.bounds.extend(bound.map(|bound| (operation, (bound, is_majority(level)))));
+        // A majority is sure to meet only the writes that a majority has confirmed.
+        let is_promised = is_majority(level);
+        let bound = if is_promised { self.settled.get(key).copied() } else { acked };
+        if let Some(bound) = bound {
+            self.bounds.insert(operation, (bound, is_promised));
+        }
     }
 
     /// KV-3: checks that a read at a majority has found every write acknowledged at a majority before it began.
@@ -99,12 +112,17 @@ impl ValueChecker {
         is_excused: impl FnOnce(Version) -> bool,
     ) -> Option<Finding> {
         let (bound, is_promised) = self.bounds.remove(&operation)?;
-        let (key, found) = (shown(key), found.unwrap_or(Version::ZERO));
+        let found = found.unwrap_or(Version::ZERO);
         let is_stale = found < bound && !is_excused(bound);
-        self.reads += u64::from(is_promised);
-        self.stale += u64::from(is_stale && !is_promised);
+        if !is_promised {
+            self.stale += u64::from(is_stale);
+            return None;
+        }
+
+        self.reads += 1;
+        let key = shown(key);
         let what = || format!("finds {found} of {key}, though {bound} was acknowledged before the read began");
-        (is_stale && is_promised).then(|| Finding::new("KV-3", &[coordinator], what()))
+        is_stale.then(|| Finding::new("KV-3", &[coordinator], what()))
     }
 
     /// KV-6: checks that the version of a failed put has no `holders`.
@@ -127,6 +145,7 @@ impl ValueChecker {
     /// KV-11: checks that a client has its answer within the timeout.
     pub fn on_answered(&mut self, operation: u64, coordinator: NodeId, took: Time, timeout: Time) -> Option<Finding> {
         self.answers += 1;
+        // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
         self.bounds.remove(&operation);
         let what = || format!("answers after {} us, but the timeout is {} us", took.0, timeout.0);
         (took > timeout).then(|| Finding::new("KV-11", &[coordinator], what()))

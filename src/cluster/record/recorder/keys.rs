@@ -36,9 +36,13 @@ impl Recorder {
     /// Follows a key from now on, and records what its replicas hold.
     pub fn follow(&mut self, sim: &Simulation, key: &Key, replicas: &[NodeId]) {
         let keys = &mut self.typed.keys;
+        // A known key moves to the back, so the key that was typed longest ago is dropped first.
         let known = keys.iter().position(|(known, _)| known == key).and_then(|at| keys.remove(at));
         push_bounded(keys, known.unwrap_or_else(|| (key.clone(), BTreeMap::new())), MAX_KEYS);
-        replicas.iter().for_each(|node| self.record_key(sim, *node, key, None, "earlier"));
+
+        for &node in replicas {
+            self.record_key(sim, node, key, None, "earlier");
+        }
     }
 
     pub fn follows(&self, key: &Key) -> bool {
@@ -49,7 +53,8 @@ impl Recorder {
         let Body::Request(request) = &envelope.body else { return None };
         Some(match request {
             Request::Put { key, entry, .. } if sim.version_at(envelope.to, key) < Some(entry.version) => {
-                let (op, cause) = (operation_of(envelope), envelope.name());
+                let op = operation_of(envelope);
+                let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
             }
             Request::Absorb { entries, .. } => {
@@ -68,15 +73,19 @@ impl Recorder {
             PendingWrite::Removal(cause) => self.record_keys(sim, node, cause),
             PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
                 if sim.version_at(node, &key) == Some(entry.version) {
-                    self.tape
-                        .push(GroupId::Operation(op), sim.now, || store_event(sim, node, &key, Some(&entry), cause));
-                    let is_followed = self.follows(&key);
-                    self.typed.unrecorded.extend(is_followed.then_some(((node, key), entry)));
+                    let event = || store_event(sim, node, &key, Some(&entry), cause);
+                    self.tape.push(GroupId::Operation(op), sim.now, event);
+                    // That event may be dropped with its operation, so a followed key gets another one later.
+                    if self.follows(&key) {
+                        self.typed.unrecorded.insert((node, key), entry);
+                    }
                 }
             }
             PendingWrite::Put { key, entry, cause, .. } => self.record_key(sim, node, &key, Some(entry), cause),
             PendingWrite::Copy(entries) => {
-                entries.into_iter().for_each(|(key, entry)| self.record_key(sim, node, &key, Some(entry), "copy"));
+                for (key, entry) in entries {
+                    self.record_key(sim, node, &key, Some(entry), "copy");
+                }
             }
         }
     }
@@ -99,12 +108,19 @@ impl Recorder {
     fn record_key(&mut self, sim: &Simulation, node: NodeId, key: &Key, arrived: Option<Entry>, cause: &'static str) {
         let TypedKeys { keys, events, .. } = &mut self.typed;
         let Some((_, versions)) = keys.iter_mut().rfind(|(known, _)| known == key) else { return };
-        let (held, oldest) = (sim.version_at(node, key), events.front().map_or(0, |event| event.sequence));
-        let cause = match versions.get(&node) {
-            recorded if recorded.map(|(version, _)| *version) != held => cause,
-            Some((_, sequence)) if *sequence < oldest => "earlier",
-            _ => return,
+        let held = sim.version_at(node, key);
+        let recorded = versions.get(&node).copied();
+        let oldest = events.front().map_or(0, |event| event.sequence);
+        let cause = if recorded.map(|(version, _)| version) != held {
+            cause
+        } else if recorded.is_some_and(|(_, sequence)| sequence < oldest) {
+            // The version was recorded, but that event has been dropped since.
+            "earlier"
+        } else {
+            return;
         };
+
+        // The entry that has just arrived is preferred, since the store cannot be asked for one that is only staged.
         let arrived = arrived.filter(|entry| Some(entry.version) == held);
         let Some(entry) = arrived.map(Some).or_else(|| sim.entry_at(node, key)) else { return };
         let event = self.tape.timed(sim.now, store_event(sim, node, key, entry.as_ref(), cause));

@@ -61,36 +61,45 @@ impl LogTail {
     /// Returns the event after which the recording has the last `wanted` records, unless it has them.
     fn update(&mut self, sim: &Simulation, host: &Host, wanted: usize) -> Option<RecordedEvent> {
         let size = host.process.as_ref().map(|process| process.replica().store().stats().log_bytes);
+        // A start may cut the log, and a tail may now stand for another node. Then the log is read from its beginning.
         let is_same_process =
             self.seen.map(|(seen, old)| (seen, old.is_some())) == Some((host.generation, size.is_some()));
         if self.node != host.label || !is_same_process {
             *self = LogTail { node: host.label.clone(), ..LogTail::default() };
         }
-        let has_changed = self.seen.replace((host.generation, size)) != self.seen;
+
+        let seen = Some((host.generation, size));
+        let has_changed = self.seen != seen;
+        self.seen = seen;
         let added = if has_changed { self.read(sim) } else { Some(0) };
+
+        // The event continues the recording only if the new records fit into it, and make up `wanted` with the recorded
+        // ones. Otherwise it begins anew with the last `wanted` records.
         let wanted = wanted.min(self.records.len());
         let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
         self.recorded = added.map_or(wanted, |added| self.recorded + added);
-        let (node, records) =
-            (host.label.clone(), self.records[self.records.len() - added.unwrap_or(wanted)..].to_vec());
-        (added != Some(0)).then_some(RecordedEvent::Log {
-            node,
-            total: self.total,
-            continues: added.is_some(),
-            records,
-        })
+        if added == Some(0) {
+            return None;
+        }
+
+        let first = self.records.len() - added.unwrap_or(wanted);
+        let records = self.records[first..].to_vec();
+        Some(RecordedEvent::Log { node: host.label.clone(), total: self.total, continues: added.is_some(), records })
     }
 
     /// Returns the number of new records; `None` if the log was read from its beginning.
     fn read(&mut self, sim: &Simulation) -> Option<usize> {
         let identity = LogIdentity { directory: self.node.to_string(), uid: sim.dir.uid(&self.node) };
-        let (mut last, mut count) = (VecDeque::new(), 0);
+        let mut last = VecDeque::new();
+        let mut count = 0;
         let continues = self.follower.read(&*sim.dir.disk(), &identity, &mut |record| {
             count += 1;
             push_bounded(&mut last, record, MAX_RECORDS);
         });
+
         if !continues {
-            (self.records, self.total) = (Vec::new(), 0);
+            self.records = Vec::new();
+            self.total = 0;
         }
         self.total += count;
         self.records.extend(last.into_iter().map(|record| describe(sim, record)));

@@ -34,12 +34,17 @@ pub(super) struct RateLimit {
 impl RateLimit {
     /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
     pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
-        if self.has_changed && is_forced && self.forced < MAX_FORCED_BYTES {
+        if !self.has_changed {
+            return;
+        }
+        if is_forced && self.forced < MAX_FORCED_BYTES {
             self.forced += record() as u64;
             self.has_changed = false;
-        } else if self.has_changed && now >= self.next {
+        } else if now >= self.next {
             self.full_at = self.full_at.max(now).plus(Time(record() as u64 * MICROS_PER_BYTE));
-            self.next = self.full_at.since(Time(BURST_BYTES * MICROS_PER_BYTE)).max(now.plus(MIN_INTERVAL));
+            // The bucket has room again as soon as it is less than one burst from being full.
+            let has_room_at = self.full_at.since(Time(BURST_BYTES * MICROS_PER_BYTE));
+            self.next = has_room_at.max(now.plus(MIN_INTERVAL));
             self.has_changed = false;
         }
     }
@@ -50,19 +55,25 @@ impl StateRecorder {
     pub fn record_shape(&mut self, sim: &Simulation, tape: &mut Tape) {
         let ring = RecordedEvent::ring(&sim.topology);
         tape.keep(sim.now, if_new(self.ring.replace(ring.clone()), ring));
-        let (old, new) = (std::mem::replace(&mut self.faults, sim.faults()), &self.faults);
+
+        let old = std::mem::replace(&mut self.faults, sim.faults());
+        let new = &self.faults;
         tape.keep(sim.now, if_new(Some(network_event(&old)), network_event(new)));
+
         self.nodes.retain(|id, _| sim.nodes.contains_key(id));
         for (id, host) in sim.nodes.iter() {
             let faults = sim.faults_of(*id).iter().map(Fault::short).collect();
             let node = RecordedEvent::Node { node: host.label.clone(), state: sim.state(*id), faults };
             tape.keep(sim.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
+
         let ended =
             old.iter().filter(|fault| !new.contains(fault)).map(|fault| mark("heal", format!("ended: {fault}")));
         let begun = new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark("fault", fault.to_string()));
         tape.keep(sim.now, ended.chain(begun));
-        (self.figures_limit.has_changed, self.views_limit.has_changed) = (true, true);
+
+        self.figures_limit.has_changed = true;
+        self.views_limit.has_changed = true;
     }
 
     /// Records the figures and views that have changed, as often as their limits allow.
@@ -72,8 +83,10 @@ impl StateRecorder {
             let figures = sim.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
             tape.keep(sim.now, figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)))
         });
+
         self.views_limit.run(sim.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
+            // Nodes with equal views share one event.
             let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
             for (id, name, process) in sim.running() {
                 let view = view_of(&process.node, sim.monotonic(), label);

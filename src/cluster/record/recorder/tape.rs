@@ -124,6 +124,7 @@ impl Tape {
     pub fn push(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let event = event();
+        // Measuring an event means serializing it. Outside a sample that can wait until `place`.
         let bytes = if group.sample.is_some() { json_len(&event) } else { 0 };
         group.events.push(TimedEvent { virtual_us: at, sequence: self.sequence, event });
         self.sequence += 1;
@@ -141,6 +142,7 @@ impl Tape {
     /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first one always is.
     pub fn draw(&mut self, sample: Sample) -> Option<u32> {
         let state = self.samples.entry(sample).or_default();
+        // A hash stands in for a random number, so recording draws nothing from the streams of the run.
         let rank = if state.offered == 0 { u32::MAX } else { xxh3_64(&state.offered.to_le_bytes()) as u32 };
         state.offered += 1;
         (rank >= state.min_rank).then_some(rank)
@@ -178,13 +180,16 @@ impl Tape {
             let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
             let is_tight = self.permanent_bytes + typed + sampled + self.traffic.bytes > BUDGET_BYTES;
+
             let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
             let full = shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
+            // Plain samples shrink before marked ones, and the largest first.
             let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             if is_tight && self.traffic.bytes > MIN_TRAFFIC_BYTES && (full.is_none() || self.traffic.is_long()) {
                 self.traffic.join();
                 continue;
             }
+
             let Some((sample, state)) = full else { return };
             // Small steps use the budget well. Large ones spare a live page, which is sent the events again after each.
             state.min_rank += (u32::MAX - state.min_rank).div_ceil(if sample.is_marked() { 8 } else { 2 });
@@ -205,10 +210,14 @@ impl Tape {
     /// Returns the number of stale, failed, lost and explained operations that are not shown with their messages.
     pub fn only_counted(&self) -> u64 {
         let is_shown = |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
-        let is_kept = |event: &RecordedEvent| matches!(event, RecordedEvent::Mark { ops, .. } if ops.first().is_some_and(is_shown));
+        let is_kept = |event: &RecordedEvent| match event {
+            RecordedEvent::Mark { ops, .. } => ops.first().is_some_and(is_shown),
+            _ => false,
+        };
         let marks = |group: &EventGroup| group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64;
         let shown = self.groups.values().filter(|group| group.is_shown());
         let kept = shown.map(|group| marks(group) + u64::from(group.is_explained));
+
         let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked()).map(|(_, state)| state.offered);
         marked.sum::<u64>().saturating_sub(kept.sum())
     }
@@ -261,7 +270,9 @@ impl Tape {
 
     pub fn totals(&self) -> Activity {
         let mut totals = Activity::default();
-        self.activity.spans.iter().for_each(|(_, counts)| totals += *counts);
+        for (_, counts) in &self.activity.spans {
+            totals += *counts;
+        }
         totals
     }
 
@@ -269,7 +280,8 @@ impl Tape {
     pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
         let grouped = self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
         let counts = self.activity.spans.iter().map(move |&(span, counts)| {
-            let [start, end] = [span, span + 1].map(|span| self.activity.start(span).min(now).0);
+            let start = self.activity.start(span).min(now).0;
+            let end = self.activity.start(span + 1).min(now).0;
             let event = RecordedEvent::Counts { ms: (end - start).div_ceil(1_000).max(1), counts };
             TimedEvent { virtual_us: Time(end), sequence: u64::MAX, event }
         });

@@ -20,7 +20,8 @@ pub(super) struct TimeSeries<T> {
 impl<T: Copy + AddAssign> TimeSeries<T> {
     /// Adds `count` to the span of the time `at`. Returns true if that span is new.
     pub fn add(&mut self, at: Time, count: T) -> bool {
-        let (span, before) = ((at.0 / 1_000) >> self.bits, self.spans.len());
+        let span = (at.0 / 1_000) >> self.bits;
+        let before = self.spans.len();
         match self.spans.last_mut() {
             Some((last, sum)) if *last == span => *sum += count,
             _ => self.spans.push((span, count)),
@@ -31,8 +32,17 @@ impl<T: Copy + AddAssign> TimeSeries<T> {
     /// Doubles the length of a span.
     pub fn join(&mut self) {
         self.bits += 1;
-        self.spans.iter_mut().for_each(|(span, _)| *span /= 2);
-        self.spans.dedup_by(|(span, count), (earlier, sum)| (span == earlier).then(|| *sum += *count).is_some());
+        for (span, _) in &mut self.spans {
+            *span /= 2;
+        }
+        // Two neighbours may now have the same number. The earlier one takes the count of the later one.
+        self.spans.dedup_by(|(span, count), (earlier, sum)| {
+            let is_same = *span == *earlier;
+            if is_same {
+                *sum += *count;
+            }
+            is_same
+        });
     }
 
     pub fn start(&self, span: u64) -> Time {
@@ -67,7 +77,9 @@ impl TrafficCounter {
     /// Doubles the length of a span.
     pub fn join(&mut self) {
         self.counts.join();
-        (self.blocks, self.bytes) = (Vec::new(), 0);
+        // The counts have changed, so every block is encoded again.
+        self.blocks = Vec::new();
+        self.bytes = 0;
         self.close_blocks();
     }
 
@@ -82,7 +94,10 @@ impl TrafficCounter {
 
     pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
         self.counts.spans.chunks(BLOCK_SPANS).enumerate().map(move |(block, counts)| {
-            let (first, end, ms) = (counts[0].0, counts[counts.len() - 1].0 + 1, 1 << self.counts.bits);
+            // A chunk is never empty.
+            let first = counts[0].0;
+            let end = counts[counts.len() - 1].0 + 1;
+            let ms = 1 << self.counts.bits;
             let code = self.blocks.get(block).cloned().unwrap_or_else(|| encode(counts));
             let event = RecordedEvent::Traffic { from_ms: first * ms, ms, spans: end - first, code };
             TimedEvent { virtual_us: self.counts.start(end).min(now), sequence: u64::MAX, event }
@@ -91,7 +106,9 @@ impl TrafficCounter {
 }
 
 fn encode(counts: &[(u64, u64)]) -> String {
-    let (mut encoder, mut next) = (Encoder::default(), u64::MAX);
+    let mut encoder = Encoder::default();
+    // No silence comes before the first span: the event says where the block begins.
+    let mut next = u64::MAX;
     for &(span, count) in counts {
         if span > next {
             encoder.count(0);
@@ -100,6 +117,7 @@ fn encode(counts: &[(u64, u64)]) -> String {
         encoder.count(count);
         next = span + 1;
     }
+    // Only whole words are written, so the last one is filled up.
     encoder.bits(0, WORD_BITS - 1);
     encoder.code
 }
@@ -117,9 +135,11 @@ struct Encoder {
 impl Encoder {
     fn count(&mut self, count: u64) {
         let expected = self.mean / 16;
+        // The code has no sign: the differences 0, -1, 1, -2, 2 become 0, 1, 2, 3, 4.
         let difference = 2 * count.abs_diff(expected) - u64::from(count < expected);
         let low_bits = (self.spread / 16).max(1).ilog2();
         let high = difference >> low_bits;
+
         self.bits(0, high.min(MAX_UNARY) as u32);
         if high < MAX_UNARY {
             self.bits(1, 1)
@@ -127,6 +147,7 @@ impl Encoder {
             self.gamma(high - MAX_UNARY + 1)
         }
         self.bits(difference, low_bits);
+
         self.mean = self.mean - expected + count;
         self.spread = self.spread - self.spread / 16 + difference;
     }
@@ -139,10 +160,12 @@ impl Encoder {
 
     fn bits(&mut self, value: u64, count: u32) {
         for bit in (0..count).rev() {
-            (self.word, self.word_bits) = (2 * self.word + ((value >> bit) & 1), self.word_bits + 1);
+            self.word = 2 * self.word + ((value >> bit) & 1);
+            self.word_bits += 1;
             if self.word_bits == WORD_BITS {
                 self.code.extend([self.word / 91, self.word % 91].map(|digit| char::from(DIGITS[digit as usize])));
-                (self.word, self.word_bits) = (0, 0);
+                self.word = 0;
+                self.word_bits = 0;
             }
         }
     }
