@@ -74,7 +74,8 @@ impl FindingsPage {
 /// Returns the page with `data` inside.
 pub fn html(data: &PageData<'_>) -> String {
     // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script element.
-    include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{}<", json(data).replace('<', "\\u003c")), 1)
+    let escaped = json(data).replace('<', "\\u003c");
+    include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{escaped}<"), 1)
 }
 
 /// Returns recordings as JSON Lines: for each its header, then one event a line.
@@ -85,10 +86,17 @@ pub fn json_lines(recordings: &[Recording]) -> String {
         #[serde(flatten)]
         header: &'a RecordingHeader,
     }
-    let lines = recordings.iter().flat_map(|Recording { header, events }| {
-        std::iter::once(json(&HeaderLine { header })).chain(events.iter().map(json))
-    });
-    lines.map(|line| line + "\n").collect()
+
+    let mut lines = String::new();
+    for Recording { header, events } in recordings {
+        lines.push_str(&json(&HeaderLine { header }));
+        lines.push('\n');
+        for event in events {
+            lines.push_str(&json(event));
+            lines.push('\n');
+        }
+    }
+    lines
 }
 
 /// The state that a live page shows.
@@ -115,7 +123,9 @@ impl LiveState {
             #[serde(skip_serializing_if = "Option::is_none")]
             lesson: Option<&'static str>,
         }
+
         let Recording { header, events } = &self.recording;
+        // The page keeps the events that both states begin with, so only the rest is sent.
         let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
         let update = Update { header, keep, events: &events[keep..], speed: self.speed, lesson: self.lesson };
         format!("retry: 1000\ndata: {}\n\n", json(&update))

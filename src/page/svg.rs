@@ -12,7 +12,8 @@ pub use plots::{findings, plot};
 
 /// Draws the ring. With a key, it also shows the way to the key's replicas, and what each of them holds.
 pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
-    let (ring, nodes) = (cluster.ring(), cluster.nodes());
+    let ring = cluster.ring();
+    let nodes = cluster.nodes();
     let placement = key.and_then(|key| cluster.locate(key).ok());
     let replicas = placement.as_ref().map_or(&[][..], |placement| &placement.replicas);
     let color = |node: &str| COLORS[ring.owners.iter().position(|owner| owner.id == node).unwrap_or(0) % COLORS.len()];
@@ -23,24 +24,32 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
     let tokens: Vec<(u64, &str)> =
         ring.tokens.iter().filter_map(|token| Some((token.token, token.replicas.first()?.as_str()))).collect();
     let drawn: Vec<_> = tokens.iter().step_by(tokens.len().div_ceil(MAX_ARCS).max(1)).collect();
+    // An arc begins after the token before it. The ring wraps around, so the first arc begins after the last token.
     let starts = drawn.last().into_iter().chain(&drawn);
     for ((start, _), (end, node)) in starts.zip(&drawn) {
         svg.arc(start.wrapping_add(1), *end, RADIUS, 22.0, color(node));
     }
-    for (token, node) in tokens.iter().filter(|_| tokens.len() <= MAX_DOTS) {
-        svg.dot(on_ring(*token, RADIUS), 13.0, color(node));
+    let has_dots = tokens.len() <= MAX_DOTS;
+    if has_dots {
+        for (token, node) in &tokens {
+            svg.dot(on_ring(*token, RADIUS), 13.0, color(node));
+        }
     }
+
     if let (Some(key), Some(placement)) = (key, &placement) {
         let first_token = |node: &String| {
             let own = tokens.iter().filter(|(_, owner)| owner == node).map(|(token, _)| *token);
+            // The wrapping difference is the distance clockwise from the key.
             own.min_by_key(|token| token.wrapping_sub(placement.hash))
         };
         let stops: Vec<u64> = replicas.iter().filter_map(first_token).collect();
         svg.arc(placement.hash, stops.last().copied().unwrap_or(placement.hash), RADIUS - 26.0, 2.0, INK);
         svg.line(on_ring(placement.hash, 70.0), on_ring(placement.hash, RADIUS - 12.0), INK, ARROW);
-        for (nth, stop) in stops.iter().enumerate().filter(|_| tokens.len() <= MAX_DOTS) {
-            svg.dot(on_ring(*stop, RADIUS - 26.0), 5.0, INK);
-            svg.text(on_ring(*stop, RADIUS + 30.0), "middle bold", &(nth + 1).to_string());
+        if has_dots {
+            for (nth, stop) in stops.iter().enumerate() {
+                svg.dot(on_ring(*stop, RADIUS - 26.0), 5.0, INK);
+                svg.text(on_ring(*stop, RADIUS + 30.0), "middle bold", &(nth + 1).to_string());
+            }
         }
         svg.text((CENTER, CENTER - 12.0), "middle large", &short(key, 12));
         svg.text((CENTER, CENTER + 16.0), "middle dim", &format!("hash {:04x}..", placement.hash >> 48));
@@ -67,15 +76,15 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
 /// Draws the messages of a get, or of a put of that value. Time runs downwards, one row for each moment.
 pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let nodes = participants(trace);
-    // A message that is lost again and again is drawn once.
-    let is_retry = |nth: usize| trace.messages[..nth].iter().any(|earlier| is_same_loss(earlier, &trace.messages[nth]));
-    let messages =
-        Vec::from_iter((0..trace.messages.len()).filter(|nth| !is_retry(*nth)).map(|nth| &trace.messages[nth]));
+    let messages = without_retries(&trace.messages);
     let answered = trace.started.plus(trace.took);
     let end = |message: &TracedMessage| match message.end {
         MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
         MessageEnd::InFlight => answered,
     };
+
+    // A row is a time and a number. The end of each message has a row of its own, so that no labels overlap. A message
+    // starts in the first row of its time, which is added with the number 0 if no message ends then.
     let ends = messages.iter().enumerate().map(|(nth, message)| (end(message), nth + 1));
     let mut rows: Vec<(Time, usize)> = ends.collect();
     for message in &messages {
@@ -99,9 +108,13 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Strin
         svg.line((x(node), 110.0), (x(node), bottom), "#c9ced6", "");
     }
     svg.text((x(&trace.coordinator), 96.0), "middle dim", "coordinator");
-    rows.iter().for_each(|row| svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(trace.started))));
+    for row in &rows {
+        svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(trace.started)));
+    }
+
     for (nth, message) in messages.iter().enumerate() {
-        let (from, to) = ((x(&message.from), y((message.sent, 0))), (x(&message.to), y((end(message), nth + 1))));
+        let from = (x(&message.from), y((message.sent, 0)));
+        let to = (x(&message.to), y((end(message), nth + 1)));
         let color = if message.from == trace.coordinator { COLORS[0] } else { COLORS[2] };
         let (color, style, fate) = match message.end {
             MessageEnd::Arrived(_) => (color, ARROW, ""),
@@ -118,6 +131,18 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Strin
     }
     svg.text((24.0, bottom + 36.0), "bold", &outcome(trace));
     svg.finish()
+}
+
+/// Returns the messages to draw. A message that is lost again and again is drawn once.
+fn without_retries(messages: &[TracedMessage]) -> Vec<&TracedMessage> {
+    let mut drawn = Vec::new();
+    for (nth, message) in messages.iter().enumerate() {
+        let is_retry = messages[..nth].iter().any(|earlier| is_same_loss(earlier, message));
+        if !is_retry {
+            drawn.push(message);
+        }
+    }
+    drawn
 }
 
 fn outcome(trace: &Explanation) -> String {
@@ -205,6 +230,7 @@ fn short(bytes: &[u8], max_chars: usize) -> String {
 }
 
 fn xml(text: &str) -> String {
+    // `&` comes first, or the other escapes would be escaped again. XML does not allow U+FFFE and U+FFFF at all.
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
 }
 

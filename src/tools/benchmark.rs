@@ -88,12 +88,16 @@ pub fn run(
 ) -> Result<bool, BenchError> {
     let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
     let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
+
     if settings.format == Format::Text {
         print(results, &report::opening(settings, style))?;
     } else {
+        // Programs parse JSON and CSV, so a line for people must stay out of the results.
         print(notes, &report::opening(settings, TextStyle::default()))?;
     }
+
     let rows = measure_all(settings, stop, scratch.as_ref().map_or(Path::new(""), TempDir::path))?;
+
     let mut problems: Vec<String> = rows.iter().filter_map(failure).collect();
     if rows.len() < settings.workloads.len() {
         problems.push(format!(
@@ -102,10 +106,12 @@ pub fn run(
             counted(settings.workloads.len() as u64, "workload")
         ));
     }
+    // This is decided before the cleanup: a directory that is left behind does not fail the benchmark.
     let ok = problems.is_empty();
     if let Some(Err(error)) = scratch.map(TempDir::close) {
         problems.push(format!("note: cannot remove the temporary directory: {error}"));
     }
+
     let report = match settings.format {
         Format::Text => report::text(settings, &rows, style),
         Format::Json => report::json(&rows, ok),
@@ -137,7 +143,8 @@ fn measure_all<'a>(settings: &'a Settings, stop: &AtomicBool, scratch: &Path) ->
 /// Describes the failed operations of a row, if it has any.
 fn failure(row: &Row<'_>) -> Option<String> {
     let Failures { count, first } = &row.measured.failures;
-    Some(format!("{}: {} failed; first error: {}", row.workload.name(), counted(*count, "operation"), first.as_ref()?))
+    let first = first.as_ref()?;
+    Some(format!("{}: {} failed; first error: {first}", row.workload.name(), counted(*count, "operation")))
 }
 
 /// Writes and flushes `text`. A reader that has left, such as `head`, is not an error.
@@ -199,6 +206,7 @@ impl<'a> WorkloadRun<'a> {
             let end = keys.min(first + batch);
             write(&self.data, first..end)?;
             self.show(end as f64 / keys as f64);
+
             let is_late = self.settings.ops.is_none() && workers::now() - self.started >= self.settings.duration / 3;
             if is_late || self.is_stopped() {
                 self.data.truncate(end);

@@ -42,7 +42,8 @@ struct QueryContext<'a> {
 
 impl<'a> QueryContext<'a> {
     fn new(query: &'a Query, cluster: Option<&'a Cluster>, interrupt: Arc<AtomicBool>) -> Result<Self, CommandError> {
-        let seed = query.count("--seed", 0..=u64::MAX)?.or(cluster.map(|cluster| cluster.config().seed)).unwrap_or(1);
+        let given = query.count("--seed", 0..=u64::MAX)?;
+        let seed = given.or(cluster.map(|cluster| cluster.config().seed)).unwrap_or(1);
         Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
     }
 

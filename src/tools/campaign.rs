@@ -151,19 +151,25 @@ pub fn run(
     };
     bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()));
     let campaign = runner::play_all(config, stop, |totals| {
-        let [seeds, ops, faults] = [totals.seeds, totals.ops(), totals.faults()].map(grouped);
+        let seeds = grouped(totals.seeds);
+        let ops = grouped(totals.ops());
+        let faults = grouped(totals.faults());
         bar.set_position(totals.seeds);
         bar.set_message(format!("{seeds} seeds, {ops} operations, {faults} faults"));
     });
+
     let mut page = TextWriter::new(style);
     if let Some((seed, violation)) = &campaign.failed {
         bar.set_message("a seed failed: shrinking it to a smaller run with the same failure");
         let plan = config.plan(*seed);
         let small = shrink::shrink(&plan, violation, &seed_run::play, &|| stop.load(Ordering::Relaxed));
         bar.finish_and_clear();
-        report::failure(&mut page, style.width, config, [&plan, &small], &seed_run::play_with_trace(&small));
+        // Seeds are played without a trace, for speed. The report needs one, so the small plan is played again.
+        let traced = seed_run::play_with_trace(&small);
+        report::failure(&mut page, style.width, config, [&plan, &small], &traced);
     }
     bar.finish_and_clear();
+
     if config.json {
         err.write_all(&page.into_bytes())?;
         out.write_all(&report::json(config, &campaign))?;
@@ -171,7 +177,8 @@ pub fn run(
         report::text(&mut page, config, &campaign);
         out.write_all(&page.into_bytes())?;
     }
-    out.flush().map(|()| campaign.status())
+    out.flush()?;
+    Ok(campaign.status())
 }
 
 /// Plays the first seed with a recorder, and returns its cluster; `None` if that does not start.

@@ -60,8 +60,12 @@ impl Sheet {
         let names: Vec<_> = layout.curves.iter().map(|(name, _)| clipped(name, 80)).collect();
         let entries: Vec<_> = names.iter().zip(PENS).filter(|(name, _)| !name.is_empty()).collect();
         let room = width(&names) + 78.0;
-        let lines = entries.len().div_ceil((((RIGHT - LEFT) / room) as usize).max(1));
-        for line in entries.chunks(entries.len().div_ceil(lines.max(1)).max(1)) {
+
+        // The entries take as few lines as they need, and are then spread evenly over those lines.
+        let max_per_line = (((RIGHT - LEFT) / room) as usize).max(1);
+        let lines = entries.len().div_ceil(max_per_line);
+        let per_line = entries.len().div_ceil(lines.max(1)).max(1);
+        for line in entries.chunks(per_line) {
             let y = self.row(ROW);
             for (nth, (name, (color, dashes))) in line.iter().enumerate() {
                 let x = LEFT + room * nth as f64;
@@ -74,8 +78,11 @@ impl Sheet {
     fn curves(&mut self, layout: &PlotLayout, x_label: &str) {
         let left = LEFT + width(layout.y_ticks.iter().map(|(_, label)| label)) + GAP;
         let right = RIGHT - GAP;
+        // The label of each mark takes a row above the curves.
         let bottom = self.y + ROW * layout.marks.len() as f64 + 16.0 + CURVES_HEIGHT;
-        let (x, y) = (|place: f64| left + place * (right - left), |place: f64| bottom - place * CURVES_HEIGHT);
+        let x = |place: f64| left + place * (right - left);
+        let y = |place: f64| bottom - place * CURVES_HEIGHT;
+
         for (place, label) in &layout.y_ticks {
             self.stroke(&[(left, y(*place)), (right, y(*place))], if *place == 0.0 { AXIS } else { GRID }, 1.0, SOLID);
             self.body.text((left - GAP, y(*place)), "end dim", label);
@@ -84,42 +91,58 @@ impl Sheet {
             self.stroke(&[(x(*place), bottom), (x(*place), bottom + 5.0)], AXIS, 1.0, SOLID);
             self.body.text((x(*place), bottom + 18.0), "middle dim", label);
         }
-        layout.marks.iter().for_each(|(place, label)| self.flag(x(*place), bottom, label));
+        for (place, label) in &layout.marks {
+            self.flag(x(*place), bottom, label);
+        }
+
         for ((_, places), (color, dashes)) in layout.curves.iter().zip(PENS) {
             let points: Vec<Point> = places.iter().map(|place| (x(place.0), y(place.1))).collect();
             self.stroke(&points, color, 2.5, dashes);
-            points.iter().filter(|_| points.len() <= MAX_DOTS).for_each(|point| self.body.dot(*point, 4.5, color));
+            if points.len() <= MAX_DOTS {
+                for point in &points {
+                    self.body.dot(*point, 4.5, color);
+                }
+            }
         }
         self.body.text((x(0.5), bottom + 42.0), "middle dim", &clipped(x_label, 80));
         self.y = bottom + 50.0;
     }
 
     fn bars(&mut self, bars: &[(String, f64, String)], limit: Option<&(f64, String)>) {
-        let labels: Vec<_> = bars.iter().map(|bar| clipped(&bar.0, 44)).collect();
-        let texts: Vec<_> = bars.iter().map(|bar| clipped(&bar.2, 28)).collect();
-        let (left, right) = (LEFT + width(&labels) + GAP, RIGHT - width(&texts) - GAP);
+        let labels: Vec<_> = bars.iter().map(|(label, ..)| clipped(label, 44)).collect();
+        let texts: Vec<_> = bars.iter().map(|(.., text)| clipped(text, 28)).collect();
+        let left = LEFT + width(&labels) + GAP;
+        let right = RIGHT - width(&texts) - GAP;
         let place = bar_scale(bars, limit);
         let x = |length: f64| left + place(length) * (right - left);
         let height = (CURVES_HEIGHT / bars.len() as f64).clamp(18.0, 34.0).round();
+        // The label of the limit takes a row above the bars.
         let top = self.y + if limit.is_some() { ROW } else { 0.0 };
         let bottom = top + height * bars.len() as f64;
+
         for (nth, ((label, text), (_, length, _))) in labels.iter().zip(&texts).zip(bars).enumerate() {
             let y = top + height * (nth as f64 + 0.5);
             self.body.text((left - GAP, y), "end small", label);
             self.stroke(&[(left, y), (right, y)], TRACK, height * 0.7, SOLID);
             self.stroke(&[(left, y), (x(*length), y)], COLORS[0], height * 0.7, SOLID);
-            if let Some((limit, _)) = limit.filter(|(limit, _)| length > limit) {
+            if let Some((limit, _)) = limit
+                && length > limit
+            {
                 self.stroke(&[(x(*limit), y), (x(*length), y)], COLORS[1], height * 0.7, SOLID);
             }
             self.body.text((RIGHT, y), "end dim", text);
         }
-        limit.into_iter().for_each(|(length, label)| self.flag(x(*length), bottom, label));
+
+        if let Some((length, label)) = limit {
+            self.flag(x(*length), bottom, label);
+        }
         self.y = bottom;
     }
 
     /// Draws a line from the next row down to `bottom`, with its label on the side that has room.
     fn flag(&mut self, x: f64, bottom: f64, label: &str) {
-        let (y, label) = (self.row(ROW), clipped(label, 42));
+        let y = self.row(ROW);
+        let label = clipped(label, 42);
         self.stroke(&[(x, y - 7.0), (x, bottom)], INK, 1.0, "3 3");
         if x + width([&label]) < RIGHT {
             self.body.text((x + 6.0, y), "small", &label);

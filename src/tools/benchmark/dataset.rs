@@ -69,14 +69,18 @@ impl Dataset {
         let Some(value) = value else {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
-        let wrong = || format!("{} has a value that was not written", String::from_utf8_lossy(self.key(key)));
+
+        // The value names its own round. That round then decides what all its bytes must be.
         let (head, noise) = value.split_at(value.len().min(HEAD_BYTES));
         let round = head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
-        let expected = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
-        let ok = value.len() == self.value_bytes
-            && expected.take(head.len()).eq(head.iter().copied())
+        let expected_head = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
+        let was_written = value.len() == self.value_bytes
+            && expected_head.take(head.len()).eq(head.iter().copied())
             && noise == self.noise_of(key, round);
-        if ok { Ok(round) } else { Err(wrong()) }
+        if !was_written {
+            return Err(format!("{} has a value that was not written", String::from_utf8_lossy(self.key(key))));
+        }
+        Ok(round)
     }
 
     /// Returns the round that a read will find. A value that is too short to hold a round has round 0.

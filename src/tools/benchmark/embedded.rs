@@ -24,6 +24,7 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
         Workload::ReadCold => Some(0),
         _ => None,
     };
+
     run.begin("loading");
     let store = open(run, cache_entries)?;
     store.skip_final_sync();
@@ -34,11 +35,14 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
         // A write may not leave its value in the caches that reads use.
         read_all(&store, run, |_, _| true)?;
     }
+
     let data = &run.data;
     let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let mut measured = workers::measure(&mut workers, run);
+
     if !matches!(workload, Workload::Read | Workload::ReadCold) {
+        // The threads write the same keys in no fixed order, so any round may be the last.
         measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
     Ok(measured)
@@ -49,31 +53,41 @@ pub fn measure_recovery(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error>
     run.begin("writing logs");
     let store = open(run, None)?;
     let length = match run.remaining() {
+        // `--ops` counts log records here, and a put writes one on each replica.
         RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.copies_held() as u64)),
         // The other half is for syncing the logs and reading them.
         time @ RunLength::Time(_) => time.divided(2),
     };
-    let (begin, mut puts, mut elapsed) = (workers::now(), 0, Duration::ZERO);
+
+    let begin = workers::now();
+    let mut puts = 0;
+    let mut elapsed = Duration::ZERO;
     while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed) {
         if run.is_stopped() {
             store.skip_final_sync();
             return Ok(Measurement::default());
         }
         write_batch(&store, &run.data, puts..puts + batch)?;
-        (puts, elapsed) = (puts + batch, workers::now() - begin);
+        puts += batch;
+        elapsed = workers::now() - begin;
         run.show(length.progress(puts, elapsed));
     }
+    // With fewer puts than keys, the other keys were never written and must not be read back.
     run.data.truncate(puts);
     drop(store);
     let records = count_records(run)?;
+
     run.begin("measuring");
-    let (mut measured, begin) = (Measurement::default(), workers::now());
+    let mut measured = Measurement::default();
+    let begin = workers::now();
     let store = open(run, None)?;
     measured.record(records, workers::now() - begin);
     store.skip_final_sync();
+
+    // The puts may have ended within a round. The keys from that point on are one round behind.
     let keys = u64::from(run.data.len());
-    let last = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
-    measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last(key)))?;
+    let last_round = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
+    measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last_round(key)))?;
     Ok(measured)
 }
 
@@ -83,6 +97,7 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
     let copies = run.settings.copies;
     let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes: run.settings.vnodes, cluster_uid: 0 };
     let (directory, labels) = Directory::open(&run.directory, &fresh)?;
+
     let mut records = 0;
     for label in labels {
         let uid = node_uid(directory.format.cluster_uid, &label, NodeId(0));
@@ -97,15 +112,18 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
 /// Opens the store of a run. A new store gets its nodes.
 fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
     let settings = run.settings;
-    let builder = KeyValueStore::builder()
+    let mut builder = KeyValueStore::builder()
         .directory(&run.directory)
         .copies(settings.copies)
         .tokens(settings.vnodes)
         .sync(settings.sync)
         .read_level(settings.level)
         .write_level(settings.level);
-    let builder = cache_entries.into_iter().fold(builder, |builder, entries| builder.cache_entries(entries));
+    if let Some(entries) = cache_entries {
+        builder = builder.cache_entries(entries);
+    }
     let store = builder.build()?;
+
     if store.server_count() == 0 {
         for number in (1..=settings.nodes).take_while(|_| !run.is_stopped()) {
             store.add_server(&format!("node{number}"))?;
@@ -118,8 +136,10 @@ fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueS
 fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
     let keys = u64::from(data.len());
     let pairs = puts.map(|put| {
-        let (key, mut value) = ((put % keys) as u32, Vec::new());
-        data.fill(key, (put / keys) as u32, &mut value);
+        let key = (put % keys) as u32;
+        let round = (put / keys) as u32;
+        let mut value = Vec::new();
+        data.fill(key, round, &mut value);
         (data.key(key), value)
     });
     Ok(store.set_many(pairs)?)
@@ -170,6 +190,7 @@ impl StoreWorker<'_> {
             self.round = self.round.wrapping_add(1);
             self.data.fill(*key, self.round, value);
         }
+
         let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
         let written = match &self.batch[..] {
             [(key, value)] if self.workload != Workload::WriteBatched => self.store.set(self.data.key(*key), value),
@@ -183,6 +204,7 @@ impl Worker for StoreWorker<'_> {
     fn call(&mut self, ops: u64) -> Result<(), String> {
         match self.workload {
             Workload::Read | Workload::ReadCold => match self.read()? {
+                // Only the loading has written, and it writes round 0.
                 0 => Ok(()),
                 round => Err(format!("read a value of round {round}, which was never written")),
             },

@@ -114,10 +114,12 @@ pub struct Settings {
 impl Settings {
     /// Returns the settings of the flags, and defaults for the rest.
     pub fn new(flags: Flags) -> Settings {
-        let workloads = match flags.workloads {
-            _ if flags.all => Workload::ALL.into(),
-            named if named.is_empty() => DEFAULT_WORKLOADS.into(),
-            named => named,
+        let workloads = if flags.all {
+            Workload::ALL.into()
+        } else if flags.workloads.is_empty() {
+            DEFAULT_WORKLOADS.into()
+        } else {
+            flags.workloads
         };
         Settings {
             workloads,
@@ -143,7 +145,9 @@ impl Settings {
         if self.nodes == 0 {
             return Err("benchmark requires --nodes of at least 1".to_owned());
         }
-        let (needed, copies) = (self.quorum(), self.copies_held());
+
+        let needed = self.quorum();
+        let copies = self.copies_held();
         if needed > copies {
             let level = self.level.name();
             return Err(format!("--consistency {level} needs {needed} replicas, but each key has {copies}"));

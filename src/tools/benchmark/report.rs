@@ -88,8 +88,11 @@ impl Row<'_> {
 
 /// Returns the line that is printed before the workloads run: the cluster and its data.
 pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
-    let (nodes, replicas) = (counted(settings.nodes as u64, "node"), counted(settings.copies_held() as u64, "replica"));
-    let (keys, size) = (counted(settings.keys.into(), "key"), grouped(settings.value_bytes as u64));
+    let nodes = counted(settings.nodes as u64, "node");
+    let replicas = counted(settings.copies_held() as u64, "replica");
+    let keys = counted(settings.keys.into(), "key");
+    let size = grouped(settings.value_bytes as u64);
+
     let mut out = TextWriter::new(style);
     out.line(&format!("{nodes} in one process, {replicas}, quorum {}; {keys}, {size}-byte values", settings.quorum()));
     out.into_bytes()
@@ -100,10 +103,12 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     if rows.is_empty() {
         return Vec::new();
     }
+
     let mut out = TextWriter::new(style);
     out.row("");
     table(&mut out, rows, if style.terminal { style.width } else { usize::MAX });
     out.row("");
+
     out.dim("p50, p99: 50 % and 99 % of the operations took at most this many microseconds");
     if rows.iter().any(|row| row.workload == Workload::Simulated) {
         out.dim("all times are wall-clock; simulated delays are virtual time and do not count");
@@ -129,14 +134,20 @@ fn table(out: &mut TextWriter, rows: &[Row<'_>], width: usize) {
     let aligned = |[name, rate, p50, p99]: &[String; 4]| format!("{name:a$}  {rate:>b$}  {p50:>c$}  {p99:>d$}");
     let described = |row: &Row<'_>| format!("{}  {}", aligned(&row.cells()), row.description());
     let fits = rows.iter().all(|row| described(row).len() <= width);
+
     out.row(&aligned(&cells[0]));
     for group in rows.chunk_by(|one, next| one.heading() == next.heading()) {
         out.lead(&group[0].heading());
-        group.iter().for_each(|row| out.row(&if fits { described(row) } else { aligned(&row.cells()) }));
+        for row in group {
+            let line = if fits { described(row) } else { aligned(&row.cells()) };
+            out.row(&line);
+        }
     }
     if !fits {
         out.row("");
-        rows.iter().for_each(|row| out.dim(&format!("{}: {}", row.workload.name(), row.description())));
+        for row in rows {
+            out.dim(&format!("{}: {}", row.workload.name(), row.description()));
+        }
     }
 }
 
@@ -151,15 +162,22 @@ pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
     let line = |row: &Row<'_>, cell: fn((&String, &Value)) -> String| {
         Vec::from_iter(row.fields().as_object().into_iter().flatten().map(cell)).join(",") + "\n"
     };
+
+    // The names come from an empty row, so that there is a header even if no workload has finished.
     let empty = Row { settings, workload: Workload::Write, keys: 0, measured: Measurement::default() };
-    let lines = rows.iter().map(|row| {
-        line(row, |(_, value)| match value {
-            Value::String(text) => text.clone(),
-            // JSON would print a whole number as `5.0`.
-            _ => value.as_f64().unwrap_or_default().to_string(),
-        })
-    });
-    std::iter::once(line(&empty, |(name, _)| name.clone())).chain(lines).collect::<String>().into_bytes()
+    let mut text = line(&empty, |(name, _)| name.clone());
+    for row in rows {
+        text.push_str(&line(row, |(_, value)| csv_cell(value)));
+    }
+    text.into_bytes()
+}
+
+fn csv_cell(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        // JSON would print a whole number as `5.0`.
+        _ => value.as_f64().unwrap_or_default().to_string(),
+    }
 }
 
 /// Describes how durable an acknowledged put is.

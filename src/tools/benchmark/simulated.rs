@@ -15,15 +15,21 @@ pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     let config =
         ClusterConfig { nodes, copies, vnodes, sync, levels: Levels::both(level), seed, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
-    let (mut value, options) = (Vec::new(), RequestOptions::default());
-    run.load(1, |data, mut keys| {
-        keys.try_for_each(|key| {
+
+    let mut value = Vec::new();
+    let options = RequestOptions::default();
+    run.load(1, |data, keys| {
+        for key in keys {
             data.fill(key as u32, 0, &mut value);
-            cluster.put(data.key(key as u32), &value, &options).map(drop)
-        })
+            cluster.put(data.key(key as u32), &value, &options)?;
+        }
+        Ok(())
     })?;
-    let (data, rounds) = (&run.data, vec![0; run.data.len() as usize]);
-    Ok(workers::measure(&mut [Client { cluster, data, order: data.order(0), value, rounds, options }], run))
+
+    let data = &run.data;
+    let rounds = vec![0; data.len() as usize];
+    let client = Client { cluster, data, order: data.order(0), value, rounds, options };
+    Ok(workers::measure(&mut [client], run))
 }
 
 /// The only client of its cluster, so it knows the value of each key.
@@ -56,6 +62,7 @@ impl Client<'_> {
 impl Worker for Client<'_> {
     fn call(&mut self, _: u64) -> Result<(), String> {
         let key = self.data.choose(&mut self.order);
-        if self.order.next_u64() >> 63 == 0 { self.put(key).map_err(|error| error.to_string()) } else { self.get(key) }
+        let is_put = self.order.next_u64() >> 63 == 0;
+        if is_put { self.put(key).map_err(|error| error.to_string()) } else { self.get(key) }
     }
 }

@@ -117,33 +117,44 @@ impl Measurement {
 pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measurement {
     let warm_up = run_threads(workers, "warming up", run.remaining().divided(WARM_UP), run);
     let mut measured = run_threads(workers, "measuring", run.remaining(), run);
+    // The times of the warm-up are dropped, but a failure in it is still a failure.
     measured.failures.merge(warm_up.failures);
     measured
 }
 
 fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run: &WorkloadRun<'_>) -> Measurement {
     run.begin(phase);
-    let (threads, begin) = (workers.len() as u64, now());
+    let threads = workers.len() as u64;
+    let begin = now();
+    let done = &AtomicU64::new(0);
     // Nothing is sent: the channel closes when the last thread ends.
-    let (done, (running, all_ended)) = (&AtomicU64::new(0), mpsc::channel::<()>());
+    let (running, all_ended) = mpsc::channel::<()>();
+
     let parts: Vec<_> = thread::scope(|scope| {
-        let spawn = |(nth, worker)| {
-            let (share, running) = (length.share(nth, threads), running.clone());
-            scope.spawn(move || {
+        let mut handles = Vec::new();
+        for (nth, worker) in (0..threads).zip(workers) {
+            let share = length.share(nth, threads);
+            let running = running.clone();
+            handles.push(scope.spawn(move || {
+                // The thread holds its sender until it ends, by a panic too.
                 let _running = running;
                 run_thread::<W>(worker, share, done, run)
-            })
-        };
-        let handles: Vec<_> = (0..threads).zip(workers).map(spawn).collect();
+            }));
+        }
+
+        // With this sender alive, the channel would never close.
         drop(running);
         while all_ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             run.show(length.progress(done.load(Ordering::Relaxed), now() - begin));
         }
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
-    let span = parts.iter().map(|(begin, ..)| *begin).min().zip(parts.iter().map(|(_, end, _)| *end).max());
-    let mut sum =
-        Measurement { elapsed: span.map_or(Duration::ZERO, |(begin, end)| end - begin), ..Default::default() };
+
+    // The threads ran side by side, so their times must not be added up.
+    let first_begin = parts.iter().map(|(begin, ..)| *begin).min();
+    let last_end = parts.iter().map(|(_, end, _)| *end).max();
+    let elapsed = first_begin.zip(last_end).map_or(Duration::ZERO, |(begin, end)| end - begin);
+    let mut sum = Measurement { elapsed, ..Default::default() };
     for (.., part) in parts {
         sum.ops += part.ops;
         sum.failures.merge(part.failures);
@@ -160,13 +171,18 @@ fn run_thread<W: Worker>(
     done: &AtomicU64,
     run: &WorkloadRun,
 ) -> (Instant, Instant, Measurement) {
-    let (mut measured, batch) = (Measurement::default(), run.settings.in_flight_of(run.workload) as u64);
+    let mut measured = Measurement::default();
+    let batch = run.settings.in_flight_of(run.workload) as u64;
+    let mut sent = 0;
+    let mut unreported = 0;
     let begin = now();
-    let (mut sent, mut unreported, mut last) = (0, 0, begin);
+    let mut last = begin;
+
     while let Some(ops) = length.next_batch(batch, sent, last - begin) {
         if measured.failures.count >= MAX_FAILURES || run.is_stopped() {
             break;
         }
+
         let outcome = worker.call(ops);
         // The clock is read once per call: a second reading would show in the figures of cached reads.
         let end = now();
@@ -174,7 +190,11 @@ fn run_thread<W: Worker>(
             Ok(()) => measured.record(ops, end - last),
             Err(failure) => measured.failures.add(ops, || failure),
         }
-        (sent, unreported, last) = (sent + ops, unreported + ops, end);
+        sent += ops;
+        last = end;
+
+        // An update after every call would make the threads contend for the counter.
+        unreported += ops;
         if unreported >= REPORT_EVERY {
             done.fetch_add(std::mem::take(&mut unreported), Ordering::Relaxed);
         }

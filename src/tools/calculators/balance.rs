@@ -22,9 +22,84 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let largest = &layouts[layouts.len() - 1];
     let vnodes = largest.vnodes(context, &[1, 8, 32, 128])?;
     let keys = KeySource::read(context)?;
-    let mut remarks = vec![LOAD_REMARK.to_owned(), INTERVAL_REMARK.to_owned(), MOVE_REMARK.to_owned()];
     let copies = context.query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
     let mut cases = build_cases(context, &layouts, &vnodes, copies as u8)?;
+    let mut remarks = case_remarks(&cases, largest, copies);
+
+    // The costs come before the keys: counting keys may drop a slow case, whose costs are still shown.
+    let is_timed = context.query.has("--time");
+    let mut costs = Vec::new();
+    for case in &cases {
+        context.pool.check()?;
+        costs.push(case.cost_row(is_timed));
+    }
+    remarks.push(if is_timed { TIME_REMARK } else { "--time adds the time of a lookup." }.to_owned());
+
+    let count = match &keys {
+        Some(keys) => Some(count_keys(context, keys, &mut cases, &mut remarks)?),
+        None => None,
+    };
+    let zipf = if let Some(KeySource::Numbered { zipf, .. }) = keys { zipf } else { None };
+    let title = match (count, zipf) {
+        (None, _) => "load, for uniform keys".to_owned(),
+        (Some(count), None) => format!("load, for {}", counted(count, "key")),
+        (Some(count), Some(zipf)) => format!("load, for requests to {} (zipfian, {zipf})", counted(count, "key")),
+    };
+    let rows = cases.iter().map(|case| case.load_row(context)).collect::<Result<_, _>>()?;
+
+    // The rings of a cluster are its first cases, in the order of `vnodes`. So one position serves both.
+    let by_size: Vec<_> = cases.chunk_by(|one, other| one.layout.len() == other.layout.len()).collect();
+    let position = featured(context, &vnodes);
+    let main = &by_size[by_size.len() - 1][position];
+    let mut plots = vec![main.share_plot()];
+    if vnodes.len() > 1 {
+        // A terminal shows only the first plot. With several clusters, that is the one which compares them.
+        plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
+    }
+
+    Ok(Findings {
+        headline: headline(largest, vnodes[position], copies, main.fullest(), count.is_some()),
+        fields: vec![
+            ("ids", largest.labels.iter().map(|label| &**label).collect()),
+            ("weights", largest.weights.clone().into()),
+            ("replicas", copies.into()),
+            ("keys", count.into()),
+            ("zipf", zipf.into()),
+        ],
+        tables: vec![table("rows", &title, 2, rows), table("costs", "costs, for uniform keys", 2, costs)],
+        plots,
+        remarks,
+        has_failed: false,
+    })
+}
+
+/// Describes the load of the fullest node, and its cause. `has_keys` is true if keys were counted.
+fn headline(layout: &NodeLayout, vnodes: u64, copies: u64, fullest: f64, has_keys: bool) -> String {
+    let copies_held = copies.min(layout.len() as u64);
+    let is_too_heavy = layout.fair_shares().iter().any(|share| share * copies_held as f64 > 1.0 + 1e-9);
+    let rule = if is_too_heavy {
+        " A node holds at most one copy of a key, so the heaviest cannot reach its share."
+    } else if copies >= layout.len() as u64 {
+        " Every node holds every key."
+    } else if has_keys {
+        // Few keys or popular ones leave a spread that no number of virtual nodes removes.
+        ""
+    } else {
+        " On average, four times as many virtual nodes halve the spread."
+    };
+
+    let ring = counted(vnodes, "virtual node");
+    let replicas = counted(copies_held, "replica");
+    let node = match layout.len() {
+        1 => "the only node".to_owned(),
+        nodes => format!("the fullest of {}", counted(nodes as u64, "node")),
+    };
+    format!("With {ring} and {replicas}, {node} has {fullest:.2} times its fair share.{rule}")
+}
+
+/// Returns the remarks on how to read the tables, and on what the cases leave out.
+fn case_remarks(cases: &[BalanceCase<'_>], largest: &NodeLayout, copies: u64) -> Vec<String> {
+    let mut remarks = vec![LOAD_REMARK.to_owned(), INTERVAL_REMARK.to_owned(), MOVE_REMARK.to_owned()];
     if cases.iter().any(|case| case.vnodes().is_some() && case.random_rings().is_none()) {
         remarks.push(format!(
             "Rings of over {} tokens have intervals only with --replicas 1.",
@@ -43,53 +118,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     if copies > 1 && copies + 1 < largest.len() as u64 {
         remarks.push("Virtual nodes also affect the chance of data loss: see durability.".to_owned());
     }
-    let is_timed = context.query.has("--time");
-    let costs = cases.iter().map(|case| context.pool.check().map(|()| case.cost_row(is_timed)));
-    let costs = costs.collect::<Result<_, _>>()?;
-    remarks.push(if is_timed { TIME_REMARK } else { "--time adds the time of a lookup." }.to_owned());
-    let count = keys.as_ref().map(|keys| count_keys(context, keys, &mut cases, &mut remarks)).transpose()?;
-    let zipf = if let Some(KeySource::Numbered { zipf, .. }) = keys { zipf } else { None };
-    let title = match (count, zipf) {
-        (None, _) => "load, for uniform keys".to_owned(),
-        (Some(count), None) => format!("load, for {}", counted(count, "key")),
-        (Some(count), Some(zipf)) => format!("load, for requests to {} (zipfian, {zipf})", counted(count, "key")),
-    };
-    let rows = cases.iter().map(|case| case.load_row(context)).collect::<Result<_, _>>()?;
-    let by_size: Vec<_> = cases.chunk_by(|one, other| one.layout.len() == other.layout.len()).collect();
-    let main = featured(context, &vnodes);
-    let (ring, main) = (counted(vnodes[main], "virtual node"), &by_size[by_size.len() - 1][main]);
-    let mut plots = vec![main.share_plot()];
-    if vnodes.len() > 1 {
-        plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
-    }
-    let node = match largest.len() {
-        1 => "the only node".to_owned(),
-        nodes => format!("the fullest of {}", counted(nodes as u64, "node")),
-    };
-    let copies_held = copies.min(largest.len() as u64);
-    let is_too_heavy = largest.fair_shares().iter().any(|share| share * copies_held as f64 > 1.0 + 1e-9);
-    let rule = match count {
-        _ if is_too_heavy => " A node holds at most one copy of a key, so the heaviest cannot reach its share.",
-        _ if copies >= largest.len() as u64 => " Every node holds every key.",
-        None => " On average, four times as many virtual nodes halve the spread.",
-        // Few keys or popular ones leave a spread that no number of virtual nodes removes.
-        Some(_) => "",
-    };
-    let (replicas, fullest) = (counted(copies_held, "replica"), main.fullest());
-    Ok(Findings {
-        headline: format!("With {ring} and {replicas}, {node} has {fullest:.2} times its fair share.{rule}"),
-        fields: vec![
-            ("ids", largest.labels.iter().map(|label| &**label).collect()),
-            ("weights", largest.weights.clone().into()),
-            ("replicas", copies.into()),
-            ("keys", count.into()),
-            ("zipf", zipf.into()),
-        ],
-        tables: vec![table("rows", &title, 2, rows), table("costs", "costs, for uniform keys", 2, costs)],
-        plots,
-        remarks,
-        has_failed: false,
-    })
+    remarks
 }
 
 /// Returns the clusters to compare, at least one, from small to large.
@@ -102,11 +131,13 @@ fn read_layouts(context: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageErro
         Some(counts) => counts.into_iter().map(NodeLayout::numbered).collect(),
         None => vec![NodeLayout::of(context, None, 12)?],
     };
+
     let Some(weights) = weights else { return Ok(layouts) };
     if weights.len() > layouts[0].len() {
         return Err(query.error("there are more weights than nodes; raise --nodes"));
     }
     for layout in &mut layouts {
+        // The flag replaces all weights of the session, also those of the nodes that its list does not reach.
         layout.weights.fill(1.0);
         layout.weights[..weights.len()].copy_from_slice(&weights);
     }
@@ -120,19 +151,29 @@ fn build_cases<'a>(
     vnodes: &[u64],
     copies: u8,
 ) -> Result<Vec<BalanceCase<'a>>, CommandError> {
-    let (mut cases, mut tokens) = (Vec::new(), 0);
+    let mut cases = Vec::new();
+    let mut tokens = 0;
     for layout in layouts {
         tokens += vnodes.iter().flat_map(|vnodes| layout.tokens(*vnodes)).sum::<u64>();
-        let jump = layout.weights.iter().all(|weight| *weight == 1.0).then_some(HashScheme::Jump);
-        let others = jump.into_iter().chain([HashScheme::Rendezvous, HashScheme::maglev(layout.len())]);
-        let rings = vnodes.iter().map(|&vnodes| HashScheme::Ring { vnodes, copies });
-        cases.extend(rings.chain(others.filter(|_| copies == 1)).map(|scheme| (layout, scheme)));
+        cases.extend(vnodes.iter().map(|&vnodes| (layout, HashScheme::Ring { vnodes, copies })));
+        // The other schemes place only one copy, and jump hash has no weights.
+        if copies == 1 {
+            if layout.weights.iter().all(|weight| *weight == 1.0) {
+                cases.push((layout, HashScheme::Jump));
+            }
+            cases.push((layout, HashScheme::Rendezvous));
+            cases.push((layout, HashScheme::maglev(layout.len())));
+        }
     }
     if tokens > 2 * MAX_TOKENS {
         let problem = format!("all rings together have at most {} tokens; use fewer --vnodes", grouped(2 * MAX_TOKENS));
         return context.refuse(problem);
     }
-    context.pool.map("placements", cases.len(), |index| BalanceCase::new(cases[index].0, cases[index].1))
+
+    context.pool.map("placements", cases.len(), |index| {
+        let (layout, scheme) = cases[index];
+        BalanceCase::new(layout, scheme)
+    })
 }
 
 /// Replaces the shares of all hashes by those of the keys, and returns the number of keys.
@@ -148,9 +189,12 @@ fn count_keys(
     if cases.extract_if(.., is_slow).count() > 0 {
         remarks.push(format!("Rendezvous is omitted: it is too slow on more than {}.", counted(max_nodes, "node")));
     }
+
     let locators: Vec<_> = cases.iter().map(|case| (&case.locator, case.layout.len())).collect();
     let (count, shares) = keys.count(context, &locators)?;
-    cases.iter_mut().zip(shares).for_each(|(case, shares)| case.shares = shares);
+    for (case, shares) in cases.iter_mut().zip(shares) {
+        case.shares = shares;
+    }
     Ok(count)
 }
 
@@ -168,10 +212,12 @@ struct BalanceCase<'a> {
 
 impl BalanceCase<'_> {
     fn new(layout: &NodeLayout, scheme: HashScheme) -> BalanceCase<'_> {
-        let (locator, last) = (scheme.build(layout), layout.len() - 1);
+        let locator = scheme.build(layout);
         let more = layout.clone().with(None, 1.0);
-        let fewer = NodeLayout { labels: layout.labels[..last].to_vec(), weights: layout.weights[..last].to_vec() };
         let added = scheme.build(&more).moved(&more, &locator);
+
+        let last = layout.len() - 1;
+        let fewer = NodeLayout { labels: layout.labels[..last].to_vec(), weights: layout.weights[..last].to_vec() };
         // If every node holds every key, the copies of a leaving node have nowhere to go.
         let has_receiver = last >= scheme.copies().into();
         let removed = has_receiver.then(|| locator.moved(layout, &scheme.build(&fewer)));
@@ -216,15 +262,21 @@ impl BalanceCase<'_> {
     }
 
     fn load_row(&self, context: &QueryContext<'_>) -> Result<Vec<Figure>, CommandError> {
-        let draw = |(vnodes, rings)| RandomRings::draw(context, self.layout, vnodes, self.scheme.copies(), rings);
-        let rings = self.vnodes().zip(self.random_rings()).map(draw).transpose()?;
+        let rings = match self.vnodes().zip(self.random_rings()) {
+            Some((vnodes, count)) => {
+                Some(RandomRings::draw(context, self.layout, vnodes, self.scheme.copies(), count)?)
+            }
+            None => None,
+        };
         let interval = |field, heading, of: fn(&RandomRings) -> &[f64]| {
             let ends = rings.as_ref().map(|rings| INTERVAL.map(|share| quantile(of(rings), share)));
             let text = ends.map_or("-".to_owned(), |[low, high]| format!("{low:.2} to {high:.2}"));
             Figure::new(field, heading, ends.map(Vec::from), text)
         };
-        let (loads, mut row) = (self.sorted_loads(), self.key_cells());
+
+        let loads = self.sorted_loads();
         let load = |name, load: f64| Figure::new(name, name, load, format!("{load:.2}"));
+        let mut row = self.key_cells();
         row.extend([
             Figure::new("spread", "spread", spread(&loads), percent(spread(&loads))),
             load("emptiest", loads[0]),
@@ -240,10 +292,13 @@ impl BalanceCase<'_> {
         let share = |field, heading, share: Option<f64>| {
             Figure::new(field, heading, share, share.map_or("-".to_owned(), chance))
         };
-        let (mut row, memory) = (self.key_cells(), self.locator.bytes() as u64);
+        let (add_moved, add_minimum) = self.added;
+        let memory = self.locator.bytes() as u64;
+
+        let mut row = self.key_cells();
         row.extend([
-            Figure::chance("add_moved", "moved\non add", self.added.0),
-            Figure::chance("add_minimum", "minimum", self.added.1),
+            Figure::chance("add_moved", "moved\non add", add_moved),
+            Figure::chance("add_minimum", "minimum", add_minimum),
             share("remove_moved", "moved\non remove", self.removed.map(|(moved, _)| moved)),
             share("remove_minimum", "minimum", self.removed.map(|(_, minimum)| minimum)),
             Figure::new("memory_bytes", "memory", memory, bytes(memory)),
@@ -256,14 +311,17 @@ impl BalanceCase<'_> {
     }
 
     fn share_plot(&self) -> Plot {
-        let (name, fair) = (self.names().1, self.layout.fair_shares());
+        let (_, name) = self.names();
         if self.layout.len() > MAX_BARS {
             let curves = vec![(name, (1..).map(f64::from).zip(self.sorted_loads()).collect())];
             let labels = ["load of each node", "nodes, from the emptiest to the fullest"];
             return line_plot(labels, (Scale::Linear, Scale::Linear), curves, Vec::new());
         }
+
         let nodes = self.layout.labels.iter().zip(&self.shares);
         let bars = nodes.map(|(label, share)| (label.to_string(), *share, chance(*share))).collect();
+        // One line can show the fair share only if it is the same for all nodes.
+        let fair = self.layout.fair_shares();
         let limit = fair.iter().all(|share| *share == fair[0]).then_some((fair[0], "fair share"));
         bar_plot(&format!("share of each node with {name}"), bars, limit)
     }

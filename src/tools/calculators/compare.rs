@@ -12,14 +12,22 @@ use crate::types::MAX_COPIES;
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;
-    let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(context)?);
-    let (ms, when) = (within.unwrap_or(0.0), within.map_or("immediately".to_owned(), |ms| format!("{ms} ms")));
+    let within = query.milliseconds("--within")?;
+    let model = StalenessModel::read(context)?;
+    let ms = within.unwrap_or(0.0);
+    let when = within.map_or("immediately".to_owned(), |ms| format!("{ms} ms"));
     let limits = ChoiceLimits::read(query, ms, model.trials)?;
+
     let members = context.cluster.map_or(u64::MAX, |cluster| cluster.members().len() as u64);
-    let default = limits.as_ref().map_or(vec![default_copies(context).min(members).max(1)], ChoiceLimits::replicas);
+    let default = match &limits {
+        Some(limits) => limits.replicas(),
+        // A key has no more replicas than the session has nodes.
+        None => vec![default_copies(context).min(members).max(1)],
+    };
     let replicas = query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or(default);
     let predictions = model.predict_each(&replicas, &context.pool)?;
     let rows: Vec<_> = predictions.iter().flat_map(Prediction::rows).collect();
+
     let mut findings = match limits {
         Some(limits) => limits.choose(&rows, |row| figures(row, ms)),
         None => {
@@ -35,6 +43,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             }
         }
     };
+
     if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
         findings.headline += &format!(" A kvsim cluster supports at most {MAX_COPIES} replicas.");
     }
@@ -45,6 +54,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             &format!(" The model sends a write once; kvsim resends it after {resend_ms} ms, which can be faster.");
     }
     findings.headline += &format!(" {}", model.reads.sentence());
+
     findings.fields = [model.fields(), vec![("within_ms", ms.into())]].concat();
     findings.remarks.extend([
         format!("fresh: the chance that a read sees a write {when} after its acknowledgement."),
@@ -52,6 +62,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         "may die: how many replicas may die while reads work / writes work / no acknowledged write is lost.".to_owned(),
         model.remark(),
     ]);
+
     if query.has("--measure") {
         measure::add(context, &model, &rows, within, &mut findings)?;
     }
@@ -61,7 +72,8 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 /// Sets the safe choice against the fastest one.
 fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     let n = prediction.n;
-    let (safe, fast) = (prediction.of(n - n / 2, n / 2 + 1), prediction.of(1, 1));
+    // W is a majority, and R is the smallest quorum that overlaps with it.
+    let safe = prediction.of(n - n / 2, n / 2 + 1);
     let p999 = |row: &QuorumTimes<'_>| [row.read, row.write].map(|times| significant(times.quantile(0.999)));
     let [read, write] = p999(&safe);
     let survival = match safe.quorums.survives() {
@@ -75,7 +87,10 @@ fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     if n == 1 {
         return choice;
     }
-    let ([read, write], stale) = (p999(&fast), chance(1.0 - fast.fresh_after.share_within(within)));
+
+    let fast = prediction.of(1, 1);
+    let [read, write] = p999(&fast);
+    let stale = chance(1.0 - fast.fresh_after.share_within(within));
     format!(
         "{choice} With R=1 W=1, reads take {read} ms and writes {write} ms, and {stale} of the sampled reads were \
          stale {when} after a write."
@@ -88,6 +103,7 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
         let age = row.fresh_after.age_quantile(share);
         Figure::new(field, heading, age, age.map_or("-".to_owned(), significant))
     };
+
     let mut figures = row.quorums.figures();
     figures.extend(percentiles(row.read, row.write).map(|(field, heading, ms)| Figure::number(field, heading, ms)));
     figures.extend([
@@ -109,13 +125,16 @@ fn staleness_plot(rows: &[QuorumTimes<'_>], trials: u64) -> Option<Plot> {
     let least = 10.0 / trials as f64;
     let mut stale: Vec<_> = rows.iter().filter(|row| 1.0 - row.fresh_after.share_within(0.0) >= least).collect();
     stale.sort_by_key(|row| row.quorums.r + row.quorums.w);
-    let end =
+
+    let curve_end =
         |row: &&QuorumTimes<'_>| row.fresh_after.quantile(0.999).max(row.fresh_after.age_quantile(0.5).unwrap_or(0.0));
-    let end = 1.2 * stale.iter().map(end).reduce(f64::max)?;
+    // Without a stale choice there is no plot.
+    let end = 1.2 * stale.iter().map(curve_end).reduce(f64::max)?;
+
     let curve = |row: &&QuorumTimes<'_>| {
-        let points =
-            (0..=120).map(|step| end * f64::from(step) / 120.0).map(|ms| (ms, 1.0 - row.fresh_after.share_within(ms)));
-        (row.quorums.to_string(), points.take_while(|point| point.1 >= least).collect())
+        let times = (0..=120).map(|step| end * f64::from(step) / 120.0);
+        let points = times.map(|ms| (ms, 1.0 - row.fresh_after.share_within(ms)));
+        (row.quorums.to_string(), points.take_while(|(_, share)| *share >= least).collect())
     };
     let labels = ["chance of a stale read", "ms after the write was acknowledged"];
     Some(line_plot(labels, (Scale::Linear, Scale::LogPercent), stale.iter().take(6).map(curve).collect(), Vec::new()))

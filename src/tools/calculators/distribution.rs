@@ -12,13 +12,17 @@ impl TimeCounter {
     }
 
     pub fn add(&mut self, times: &[u64]) {
-        times.iter().for_each(|time| self.0 += *time);
+        for time in times {
+            self.0 += *time;
+        }
     }
 
     pub fn distribution(&self) -> Distribution {
-        let steps =
-            self.0.iter_recorded().map(|step| (self.0.lowest_equivalent(step.value_iterated_to()), step.quantile()));
-        Distribution { steps: steps.map(|(us, share)| (us as f64 / 1_000.0, share)).collect() }
+        let steps = self.0.iter_recorded().map(|step| {
+            let us = self.0.lowest_equivalent(step.value_iterated_to());
+            (us as f64 / 1_000.0, step.quantile())
+        });
+        Distribution { steps: steps.collect() }
     }
 }
 
@@ -32,12 +36,14 @@ pub struct Distribution {
 impl Distribution {
     /// Returns the shortest time that at least `share` of the sample does not exceed.
     pub fn quantile(&self, share: f64) -> f64 {
-        self.steps.get(self.steps.partition_point(|step| step.1 < share)).map_or(0.0, |step| step.0)
+        let index = self.steps.partition_point(|(_, within)| *within < share);
+        self.steps.get(index).map_or(0.0, |(ms, _)| *ms)
     }
 
     /// Returns the share of the sample that is at most `ms`.
     pub fn share_within(&self, ms: f64) -> f64 {
-        match self.steps.partition_point(|step| step.0 <= ms) {
+        match self.steps.partition_point(|(time, _)| *time <= ms) {
+            // This arm comes first: the default distribution has no steps, and all of it is within any time.
             count if count == self.steps.len() => 1.0,
             0 => 0.0,
             count => self.steps[count - 1].1,
@@ -51,11 +57,16 @@ impl Distribution {
             let pairs = std::iter::once(&(0.0, 0.0)).chain(&self.steps).zip(&self.steps);
             pairs.map(|((from, ended), (to, _))| (*to, 1.0 - ended, (to - from) * (1.0 - ended)))
         };
+
         let mut left = share * parts().map(|(.., area)| area).sum::<f64>();
-        parts().find_map(|(to, density, area)| {
+        for (to, density, area) in parts() {
             left -= area;
-            (left < 0.0).then(|| to + left / density)
-        })
+            if left < 0.0 {
+                // The quantile lies in this part. `left` is negative, so this goes back from the part's end.
+                return Some(to + left / density);
+            }
+        }
+        None
     }
 }
 

@@ -24,19 +24,29 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let copies = copies.unwrap_or_else(|| vec![default_copies(context).min(nodes)]);
     let widths = query.counts("--copysets", 1..=(nodes - 1).clamp(1, MAX_TOKENS / nodes))?.unwrap_or_default();
     let model = FailureModel::read(query, nodes, copies[copies.len() - 1])?;
-    let rules = vnodes.iter().copied().map(SetRule::Ring).chain(widths.into_iter().map(SetRule::Copysets));
-    let cases = copies.iter().flat_map(|copies| rules.clone().map(|rule| (rule, *copies)));
-    let risks =
-        cases.map(|(rule, copies)| model.risk(context, &layout, rule, copies)).collect::<Result<Vec<_>, _>>()?;
-    let main = featured(context, &vnodes);
-    let (ring, main) = (counted(vnodes[main], "virtual node"), &risks[main]);
+
+    let rings = vnodes.iter().copied().map(SetRule::Ring);
+    let rules: Vec<SetRule> = rings.chain(widths.into_iter().map(SetRule::Copysets)).collect();
+    let mut risks = Vec::new();
+    for &copies in &copies {
+        for &rule in &rules {
+            risks.push(model.risk(context, &layout, rule, copies)?);
+        }
+    }
+
+    // The risks begin with the rings, in the order of `vnodes`. So one position serves both.
+    let position = featured(context, &vnodes);
+    let main = &risks[position];
+    let ring = counted(vnodes[position], "virtual node");
     let deaths = match model.dead {
         1 if nodes == 1 => "the only node dies".to_owned(),
         1 => format!("1 of {} dies", counted(nodes, "node")),
         dead => format!("{} of {} die at once", grouped(dead), counted(nodes, "node")),
     };
-    let [at_once, per_year] = [main.at_once, main.per_year].map(shown);
-    let (blocked, replicas) = (chance(main.without_quorum), counted(main.copies, "replica"));
+    let at_once = shown(main.at_once);
+    let per_year = shown(main.per_year);
+    let blocked = chance(main.without_quorum);
+    let replicas = counted(main.copies, "replica");
     let setting = match main.copying.map(duration) {
         None => "With 1 replica there is no copy to repair from, so every failure loses data.".to_owned(),
         Some(copying) => format!(
@@ -44,6 +54,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             duration(model.wait)
         ),
     };
+
     Ok(Findings {
         headline: format!(
             "If {deaths}, the chance of data loss is {at_once}, and {blocked} of the keys have no quorum on average. \
@@ -59,6 +70,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             ("trials", model.trials.into()),
         ],
         tables: vec![table("rows", "", 2, risks.iter().map(LossRisk::row).collect())],
+        // A plot has at most eight curves.
         plots: risks.chunks(8).map(|risks| plot(risks, model.dead)).collect(),
         remarks: model.remarks(&risks),
         has_failed: false,
@@ -111,7 +123,9 @@ impl FailureModel {
         let wait = query.value("--repair", "a duration up to 30d (40m, 6h, 2d)", |text| {
             units::duration(text).map(|time| time.0 as f64 / 1e6).filter(|seconds| *seconds <= MAX_SECONDS)
         })?;
+
         Ok(FailureModel {
+            // By default 1 % of the nodes die, but at least as many as can lose a key.
             dead: dead.unwrap_or(((nodes + 50) / 100).max(copies)),
             failures: query.share("--failures")?.unwrap_or(0.05),
             wait: wait.unwrap_or(3_600.0),
@@ -135,18 +149,25 @@ impl FailureModel {
                 ReplicaSets::copysets(layout.len(), copies as usize, width as usize, context.seed)
             }
         };
-        let (all, rate) = (self.data as f64, self.bandwidth as f64);
-        let copying = match rule {
-            _ if copies == 1 => None,
+
+        let all = self.data as f64;
+        let rate = self.bandwidth as f64;
+        let copying = if copies == 1 {
+            None
+        } else if copies == layout.len() as u64 {
             // No other node can take the copies, so a new one receives them all.
-            _ if copies == layout.len() as u64 => Some(all / rate),
-            SetRule::Ring(vnodes) => Some(restore_seconds(context, layout, vnodes, copies, self.data, self.bandwidth)?),
-            // Each set of the dead node is copied by one of its survivors, all at once.
-            SetRule::Copysets(_) => Some(all / sets.sets.len() as f64 / rate),
+            Some(all / rate)
+        } else {
+            Some(match rule {
+                SetRule::Ring(vnodes) => restore_seconds(context, layout, vnodes, copies, self.data, self.bandwidth)?,
+                // Each set of the dead node is copied by one of its survivors, all at once.
+                SetRule::Copysets(_) => all / sets.sets.len() as f64 / rate,
+            })
         };
         if copying.is_some_and(|seconds| seconds > MAX_SECONDS) {
             return context.refuse("a repair would copy for more than 30 days; raise --bandwidth or lower --data");
         }
+
         context.pool.check()?;
         let curve = sets.curve(context, self.trials)?;
         // Trials that all agree show neither that there is no error nor that a loss is certain.
@@ -155,8 +176,12 @@ impl FailureModel {
             (chance, Some(error)) => (chance.min(1.0), Some(error.max(chance * one_trial))),
             (chance, None) => (chance.min(1.0 - f64::EPSILON), None),
         };
+
         let dead = self.dead as usize;
-        let at_once = sets.obvious(dead).map_or_else(|| estimate(&|curve| curve[dead]), |chance| (chance, None));
+        let at_once = match sets.obvious(dead) {
+            Some(chance) => (chance, None),
+            None => estimate(&|curve| curve[dead]),
+        };
         let repair_years = copying.map_or(0.0, |seconds| (self.wait + seconds) / (365.0 * DAY));
         let per_year = estimate(&|curve| loss_per_year(curve, self.failures, repair_years));
         let without_quorum = without_quorum(copies as usize, dead, layout.len());
@@ -173,17 +198,22 @@ impl FailureModel {
     }
 
     fn remarks(&self, risks: &[LossRisk]) -> Vec<String> {
-        let (failures, wait) = (chance(self.failures), duration(self.wait));
-        let (data, bandwidth) = (bytes(self.data), bytes(self.bandwidth));
+        let failures = chance(self.failures);
+        let wait = duration(self.wait);
+        let data = bytes(self.data);
+        let bandwidth = bytes(self.bandwidth);
         let share =
             |risk: &LossRisk| format!("{} with {}", chance(risk.without_quorum), counted(risk.copies, "replica"));
         let mut blocked: Vec<_> = risks.iter().map(share).collect();
+        // The share depends only on the number of replicas, and risks with the same number are neighbours.
         blocked.dedup();
+
         let mut remarks = vec![
             "sets: distinct replica sets. A key is lost when all nodes of its replica set are dead.".to_owned(),
             format!("Keys without a quorum, on average, for any placement: {}.", blocked.join(", ")),
             format!("Nodes fail independently, at a rate of {failures} per year (--failures)."),
         ];
+
         let repaired: Vec<_> = risks.iter().filter(|risk| risk.copying.is_some()).collect();
         if !repaired.is_empty() {
             remarks.push(format!(
@@ -259,13 +289,16 @@ fn shown(estimate: (f64, Option<f64>)) -> String {
 }
 
 fn plot(risks: &[LossRisk], dead: u64) -> Plot {
+    // The axis ends where a loss is nearly certain on every curve, but not before the mark.
     let nearly_certain = |risk: &LossRisk| risk.curve.iter().take_while(|chance| **chance < 0.99).count();
     let last = risks.iter().map(nearly_certain).fold(dead as usize, usize::max);
     let curve = |risk: &LossRisk| {
         let points = (0..last).step_by(last / 200 + 1).chain([last]).map(|dead| (dead as f64, risk.curve[dead]));
         (format!("{}, {}", risk.name(), counted(risk.copies, "replica")), points.collect())
     };
-    let (labels, mark) = (["chance of data loss", "nodes that die at once"], format!("{} dead", grouped(dead)));
+
+    let labels = ["chance of data loss", "nodes that die at once"];
+    let mark = format!("{} dead", grouped(dead));
     line_plot(labels, (Scale::Linear, Scale::Percent), risks.iter().map(curve).collect(), vec![(dead as f64, mark)])
 }
 
@@ -286,19 +319,25 @@ fn without_quorum(copies: usize, dead: usize, nodes: usize) -> f64 {
 fn loss_per_year(curve: &[f64], failures: f64, repair_years: f64) -> f64 {
     let nodes = curve.len() - 1;
     let down = failures * repair_years / (1.0 + failures * repair_years);
-    let (mut losses, mut safe) = (0.0, 0.0);
+
+    let mut losses = 0.0;
+    let mut safe = 0.0;
     for dead in (0..nodes).take_while(|dead| curve[*dead] < 1.0) {
         let time_share = binomial(nodes, dead, down);
         losses += time_share * (nodes - dead) as f64 * failures * (curve[dead + 1] - curve[dead]);
         safe += time_share * (1.0 - curve[dead]);
     }
+
+    // Losses at a constant rate give the chance 1 - e^-rate. `expm1` keeps a tiny chance from being rounded to 0.
     if safe > 1e-100 { -libm::expm1(-losses.max(0.0) / safe) } else { 1.0 }
 }
 
 /// Returns the chance that exactly `dead` of `nodes` are dead, if each is dead with a chance below 1.
 fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
+    // Logarithms are used because the factorials of thousands of nodes overflow a float.
     let log_factorial = |number: usize| libm::lgamma(number as f64 + 1.0);
     let ways = log_factorial(nodes) - log_factorial(dead) - log_factorial(nodes - dead);
+    // With a chance of 0 the logarithm is infinite, and 0 times that is NaN.
     let deaths = if dead == 0 { 0.0 } else { dead as f64 * libm::log(chance) };
     libm::exp(ways + deaths + (nodes - dead) as f64 * libm::log1p(-chance))
 }

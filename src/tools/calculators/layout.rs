@@ -30,6 +30,8 @@ impl NodeLayout {
         if cluster.ring_members().is_empty() {
             return Err(context.query.error("the cluster has no nodes; describe one with --nodes 12"));
         }
+
+        // A member has no weight, but its virtual nodes are in proportion to it.
         let node =
             |member: &Member| (member.label.clone(), f64::from(member.vnodes) / f64::from(cluster.config().vnodes));
         let (labels, weights) = cluster.ring_members().iter().map(node).unzip();
@@ -89,13 +91,16 @@ impl NodeLayout {
     /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the session's and valid defaults.
     pub fn vnodes(&self, context: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
         let check = |vnodes: &u64| -> Result<(), UsageError> {
-            self.weights.iter().try_for_each(|weight| UsageError::check_weight(*weight, *vnodes as u16))?;
+            for weight in &self.weights {
+                UsageError::check_weight(*weight, *vnodes as u16)?;
+            }
             if self.tokens(*vnodes).sum::<u64>() > MAX_TOKENS {
                 let problem = format!("a ring has at most {} tokens; use fewer --vnodes", grouped(MAX_TOKENS));
                 return Err(context.query.error(problem));
             }
             Ok(())
         };
+
         let valid_defaults = defaults.iter().copied().filter(|vnodes| check(vnodes).is_ok());
         let given = context.query.counts("--vnodes", 1..=MAX_VNODES.into())?;
         let mut list = given.unwrap_or_else(|| valid_defaults.chain(session_vnodes(context)).collect());
@@ -105,7 +110,10 @@ impl NodeLayout {
         }
         list.sort_unstable();
         list.dedup();
-        list.iter().try_for_each(check)?;
+
+        for vnodes in &list {
+            check(vnodes)?;
+        }
         Ok(list)
     }
 }
@@ -122,6 +130,7 @@ pub fn default_copies(context: &QueryContext<'_>) -> u64 {
 
 /// Returns a range's share of all hashes.
 pub fn width(range: TokenRange) -> f64 {
+    // Both ends belong to the range. The 1 is added as a float, because the whole ring would overflow a `u64`.
     ((range.last.0 - range.first.0) as f64 + 1.0) / u64::MAX as f64
 }
 

@@ -21,12 +21,17 @@ impl ChoiceLimits {
     pub fn read(query: &Query, within: f64, trials: u64) -> Result<Option<ChoiceLimits>, UsageError> {
         let mut latencies = Vec::new();
         for percentile in PERCENTILES {
-            latencies.extend(query.milliseconds(percentile.flag)?.map(|ms| (percentile, ms)));
+            if let Some(ms) = query.milliseconds(percentile.flag)? {
+                latencies.push((percentile, ms));
+            }
         }
+
         let stale = query.share("--stale")?;
+        // A limit must stand for at least ten trials. The bound is just below 10, to allow for rounding.
         if stale.is_some_and(|stale| stale > 0.0 && stale * (trials as f64) < 9.999) {
             return Err(query.error("there are too few trials for this --stale; raise --trials or use --stale 0%"));
         }
+
         let survive = query.count("--survive", 0..=(MAX_REPLICAS as u64 - 1) / 2)?;
         let is_given = !latencies.is_empty() || stale.is_some() || survive.is_some();
         Ok(is_given.then_some(ChoiceLimits { latencies, stale, within, survive: survive.unwrap_or(0) as usize }))
@@ -43,9 +48,16 @@ impl ChoiceLimits {
             rows.iter().copied().partition(|row| self.misses(row).is_empty());
         possible
             .sort_by(|one, other| one.quorums.n.cmp(&other.quorums.n).then(latency(one).total_cmp(&latency(other))));
+
         let cells = |row: &QuorumTimes<'_>| {
-            let (mut cells, misses) = (figures(row), self.misses(row));
-            cells.iter_mut().skip(KEY_COLUMNS).filter(|_| !misses.is_empty()).for_each(|cell| cell.heading = "");
+            let mut cells = figures(row);
+            let misses = self.misses(row);
+            if !misses.is_empty() {
+                // A cell without a heading is hidden from people, and stays in JSON.
+                for cell in cells.iter_mut().skip(KEY_COLUMNS) {
+                    cell.heading = "";
+                }
+            }
             cells.extend([
                 Figure::new("cheapest", "", possible.first().is_some_and(|best| best.quorums == row.quorums), ""),
                 Figure::new("possible", "", misses.is_empty(), ""),
@@ -55,15 +67,21 @@ impl ChoiceLimits {
         };
         let mut findings = Findings::default();
         for (title, rows) in [("Possible, cheapest first. Times in ms.", &possible), ("Not possible:", &others)] {
-            let table = table("rows", title, KEY_COLUMNS, rows.iter().map(cells).collect());
-            findings.tables.extend((!rows.is_empty()).then_some(table));
+            if !rows.is_empty() {
+                findings.tables.push(table("rows", title, KEY_COLUMNS, rows.iter().map(cells).collect()));
+            }
         }
+
+        // The closest choice misses the fewest limits. This comes after the tables, which keep the order of the rows.
         others.sort_by_key(|row| self.misses(row).len());
         if let Some(best) = possible.first() {
-            let [read, write] = [best.read, best.write].map(|times| significant(times.quantile(0.999)));
+            let read = significant(best.read.quantile(0.999));
+            let write = significant(best.write.quantile(0.999));
             let caution =
                 if best.quorums.survives() == 0 { " It does not survive a dead node (see --survive)." } else { "" };
-            let (choice, count, all) = (best.quorums, possible.len(), rows.len());
+            let choice = best.quorums;
+            let count = possible.len();
+            let all = rows.len();
             findings.headline = format!(
                 "Choose {choice}.{caution} With all nodes up, reads take {read} ms and writes {write} ms (p99.9). \
                  It is the cheapest choice that meets your limits (possible: {count} of {all})."
@@ -80,29 +98,41 @@ impl ChoiceLimits {
 
     /// Returns the reasons against a choice.
     fn misses(&self, row: &QuorumTimes<'_>) -> Vec<String> {
-        let slow = self.latencies.iter().filter_map(|(percentile, limit)| {
+        let mut misses = Vec::new();
+        for (percentile, limit) in &self.latencies {
             let ms = percentile.times(row).quantile(percentile.share);
-            let shown = if significant(ms) == significant(*limit) { ms.to_string() } else { significant(ms) };
-            (ms > *limit).then(|| format!("{} is {shown} ms", percentile.name))
-        });
-        let stale = match (1.0 - row.fresh_after.share_within(self.within), self.stale) {
-            (0.0, Some(0.0)) if !row.quorums.overlap() => Some("reads can be stale".to_owned()),
-            (stale, Some(limit)) if stale > limit => {
-                let over = if chance(limit) == chance(stale) { "over " } else { "" };
-                Some(format!("{over}{} stale", chance(stale)))
+            if ms > *limit {
+                // Rounded, a time just over its limit would look equal to it.
+                let shown = if significant(ms) == significant(*limit) { ms.to_string() } else { significant(ms) };
+                misses.push(format!("{} is {shown} ms", percentile.name));
             }
-            _ => None,
-        };
-        let Quorums { n, r, w } = row.quorums;
-        let dead = counted(row.quorums.survives() as u64 + 1, "dead node");
-        let risk = if n - r.max(w) < w { "fails" } else { "can lose a write" };
-        let fragile = (row.quorums.survives() < self.survive).then(|| format!("{risk} with {dead}"));
-        slow.chain(stale).chain(fragile).collect()
+        }
+
+        if let Some(limit) = self.stale {
+            let stale = 1.0 - row.fresh_after.share_within(self.within);
+            if stale > limit {
+                let over = if chance(limit) == chance(stale) { "over " } else { "" };
+                misses.push(format!("{over}{} stale", chance(stale)));
+            } else if limit == 0.0 && stale == 0.0 && !row.quorums.overlap() {
+                // A sample without a stale read does not prove that there is none. Only overlapping quorums do.
+                misses.push("reads can be stale".to_owned());
+            }
+        }
+
+        if row.quorums.survives() < self.survive {
+            let Quorums { n, r, w } = row.quorums;
+            let dead = counted(row.quorums.survives() as u64 + 1, "dead node");
+            let risk = if n - r.max(w) < w { "fails" } else { "can lose a write" };
+            misses.push(format!("{risk} with {dead}"));
+        }
+        misses
     }
 
     fn remarks(&self, best: &QuorumTimes<'_>) -> Vec<String> {
         let choice = best.quorums;
         let mut remarks = vec!["cheapest: the fewest replicas, then the lowest read p99.9 + write p99.9.".to_owned()];
+
+        // A limit is met for certain only if the share still meets it when it is three standard errors lower.
         let at_least = |times: &Distribution, ms| share_range(times.share_within(ms), best.trials as f64, 3.0)[0];
         let is_near = |(limit, ms): &(&Percentile, f64)| at_least(limit.times(best), *ms) < limit.share;
         let may_be_stale = |stale| !choice.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale;

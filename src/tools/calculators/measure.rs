@@ -35,45 +35,50 @@ pub fn add(
     if slowest.chain(within).any(|ms| ms > MAX_MS) {
         return context.refuse("--measure supports times up to 10 s; use shorter times or remove --measure");
     }
+
     // Without --within, the later read comes when half of the stalest row's stale reads have become fresh.
     let half_life = |row: &QuorumTimes<'_>| row.fresh_after.quantile(row.fresh_after.share_within(0.0).midpoint(1.0));
     let later = within.or(rows.iter().find(|row| !row.quorums.overlap()).map(half_life)).unwrap_or(0.0).min(MAX_MS);
     let trials = (model.trials / 50).next_multiple_of(PART_TRIALS);
+
     let title = format!("Model and simulated cluster, {} writes and reads per row:", grouped(trials));
     let mut table = table("measured", &title, 4, Vec::new());
-    let (mut differing, mut bars) = (Vec::new(), Vec::new());
+    let mut differing = Vec::new();
+    let mut bars = Vec::new();
     for row in rows {
+        // A cluster takes consistency levels, and not every R and W has one.
         let Some(levels) = levels(row.quorums) else { continue };
         let run = |asks_all_once| {
             Experiment { model, n: row.quorums.n, levels, asks_all_once, later, trials }.run(&context.pool)
         };
-        let (cluster, kvsim) = (run(true)?, run(false)?);
+        let cluster = run(true)?;
+        let kvsim = run(false)?;
+
+        // Only the cluster that does as the model assumes has to agree with it.
         let ranges = allowed_ranges(row, later, trials);
         let outside = outside(&cluster, &ranges);
         differing.extend(outside.iter().map(|field| format!("{field} of {}", row.quorums)));
+
         let predicted = summary(row.read, row.write, [0.0, later].map(|ms| row.fresh_after.share_within(ms)));
-        let [low, high] = [0, 1].map(|side| {
-            Vec::from_iter(
-                predicted.iter().zip(&ranges).map(|(one, range)| MeasuredFigure { value: range[side], ..*one }),
-            )
-        });
+        let range_ends = |side: usize| -> Vec<MeasuredFigure> {
+            predicted.iter().zip(&ranges).map(|(one, range)| MeasuredFigure { value: range[side], ..*one }).collect()
+        };
+        let (low, high) = (range_ends(0), range_ends(1));
         let lines = [("model", &predicted), ("low", &low), ("high", &high), ("cluster", &cluster), ("kvsim", &kvsim)];
         for (source, figures) in lines {
-            let mut cells = row.quorums.figures();
-            cells.iter_mut().filter(|_| source != "model").for_each(|cell| cell.text.clear());
-            cells.push(Figure::words("source", "source", source));
-            cells.extend(figures.iter().map(MeasuredFigure::cell));
-            table.rows.push(cells);
+            table.rows.push(table_row(row.quorums, source, figures));
             if row.quorums.r == row.quorums.w && !["low", "high"].contains(&source) {
                 bars.push(milliseconds_bar(format!("{} {source}", row.quorums), figures[1].value));
             }
         }
     }
+
     findings.has_failed = !differing.is_empty();
-    findings.headline += &match differing.is_empty() {
-        true => " Under the model's assumptions, the simulated cluster agrees with the model.".to_owned(),
-        false => format!(" The simulated cluster differs from the model in {}.", differing.join(", ")),
-    };
+    if differing.is_empty() {
+        findings.headline += " Under the model's assumptions, the simulated cluster agrees with the model.";
+    } else {
+        findings.headline += &format!(" The simulated cluster differs from the model in {}.", differing.join(", "));
+    }
     let agrees = differing.is_empty().into();
     findings.fields.extend([("agrees", agrees), ("measured_trials", trials.into()), ("later_ms", later.into())]);
     findings.tables.push(table);
@@ -82,8 +87,23 @@ pub fn add(
     Ok(())
 }
 
+/// Returns the cells of the figures from one source.
+fn table_row(quorums: Quorums, source: &str, figures: &[MeasuredFigure]) -> Vec<Figure> {
+    let mut cells = quorums.figures();
+    // People see N, R and W only in the first row of a group. JSON keeps the values in every row.
+    if source != "model" {
+        for cell in &mut cells {
+            cell.text.clear();
+        }
+    }
+    cells.push(Figure::words("source", "source", source));
+    cells.extend(figures.iter().map(MeasuredFigure::cell));
+    cells
+}
+
 fn remarks(later: f64) -> [String; 4] {
-    let (widen, retry) = (timespan(WIDEN_AFTER), timespan(RETRY_EVERY));
+    let widen = timespan(WIDEN_AFTER);
+    let retry = timespan(RETRY_EVERY);
     [
         format!(
             "low, high: the model minus and plus {ERRORS} standard errors. later: fresh reads {later} ms after the \
@@ -132,9 +152,11 @@ fn summary(read: &Distribution, write: &Distribution, [at_once, later]: [f64; 2]
 
 /// Returns for each figure of a [`summary`] the range in which chance leaves it, given the sizes of both samples.
 pub fn allowed_ranges(row: &QuorumTimes<'_>, later: f64, measured: u64) -> Vec<[f64; 2]> {
+    // The model is a sample too. The variances of both add up, as for one sample of this smaller size.
     let range = |share, size: u64| share_range(share, 1.0 / (1.0 / size as f64 + 1.0 / row.trials as f64), ERRORS);
     let ends = |times: &Distribution, share| if share < 1.0 { times.quantile(share) } else { f64::INFINITY };
     let times = [row.read, row.write].map(|times| QUANTILES.map(|at| range(at, measured).map(|end| ends(times, end))));
+    // Each share of fresh reads comes from half of the trials. Overlapping quorums must never give a stale read.
     let fresh =
         |ms| if row.quorums.overlap() { [1.0; 2] } else { range(row.fresh_after.share_within(ms), measured / 2) };
     times.into_iter().flatten().chain([0.0, later].map(fresh)).collect()
@@ -163,13 +185,17 @@ impl Experiment<'_> {
         let (labels, keys) = self.layout();
         let counters = Mutex::new([TimeCounter::new(), TimeCounter::new()]);
         let label = format!("cluster, N={}, {}", self.n, self.levels);
+
         let parts = pool.map(&label, (self.trials / PART_TRIALS) as usize, |part| {
             let (times, fresh) = self.run_part(part, &labels, &keys)?;
             let mut counters = counters.lock().unwrap_or_else(PoisonError::into_inner);
-            counters.iter_mut().zip(&times).for_each(|(counter, times)| counter.add(times));
+            for (counter, times) in counters.iter_mut().zip(&times) {
+                counter.add(times);
+            }
             Ok(fresh)
         })?;
         let parts = parts.into_iter().collect::<Result<Vec<_>, Error>>()?;
+
         let fresh =
             [0, 1].map(|half| parts.iter().map(|fresh| fresh[half]).sum::<u64>() as f64 / (self.trials / 2) as f64);
         let [reads, writes] = counters.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -181,6 +207,8 @@ impl Experiment<'_> {
         let member = |number| Member { id: NodeId(number), label: format!("node{number}").into(), vnodes: 1 };
         let mut members: Vec<_> = (1..=2 * self.n as u32).map(member).collect();
         let ring = Ring::new(&members, self.n as u8);
+
+        // All keys come from one range, so they have the same replicas. In the widest range they are found soonest.
         let widest = ring.ranges().max_by_key(|(range, _)| range.last.0 - range.first.0).map(|(_, replicas)| replicas);
         members.sort_by_key(|member| widest.is_some_and(|replicas| replicas.contains(member.id)));
         let keys = (0_u64..).filter_map(|number| Key::new(number.to_string().as_bytes()).ok());
@@ -198,30 +226,40 @@ impl Experiment<'_> {
         let (mut cluster, _) =
             Cluster::open(ClusterConfig { levels, seed, timeout: TIMEOUT, asks_all_once, ..shape }, Backing::Memory)?;
         cluster.keep_only_counts();
+        // The labels are N coordinators and then N replicas, so each data centre gets one of each.
         let centres: Vec<_> = labels.iter().map(String::as_str).zip((0..n).cycle()).collect();
         cluster.set_delays(self.model.delays.clone(), &centres)?;
+
         let mut rng = RngStreams::new(seed).stream("coordinators");
         let mut via =
             || RequestOptions { via: Some(labels[rng.below(n as u64) as usize].clone()), ..Default::default() };
         let later = Time((self.later * 1e3).round() as u64);
-        let (mut open, mut waiting) = (BTreeMap::new(), VecDeque::new());
+        // The trial of each request that has no answer yet.
+        let mut open = BTreeMap::new();
         for (trial, key) in keys.iter().enumerate() {
             open.insert(cluster.start_put(key.bytes(), b"new", &via())?, trial);
         }
-        let (mut reads, mut writes, mut fresh) = (Vec::new(), Vec::new(), [0, 0]);
+
+        // The trials whose write is done, each with the time of its read, the earliest first.
+        let mut waiting: VecDeque<(Time, usize)> = VecDeque::new();
+        let mut reads = Vec::new();
+        let mut writes = Vec::new();
+        let mut fresh = [0, 0];
         while !open.is_empty() || !waiting.is_empty() {
             let next_event = cluster.next_event_at().unwrap_or(Time::NEVER);
-            if let Some((at, trial)) = waiting.pop_front_if(|(at, _): &mut (Time, usize)| *at < next_event) {
+            if let Some((at, trial)) = waiting.pop_front_if(|(at, _)| *at < next_event) {
                 cluster.advance_part(at);
                 open.insert(cluster.start_get(keys[trial].bytes(), &via())?, trial);
                 continue;
             }
+
             cluster.step();
             for (id, answer) in cluster.take_answers(|_| true) {
                 let Some(trial) = open.remove(&id) else { continue };
                 match answer {
                     Ok(OpReport::Written(report)) => {
                         writes.push(report.took.0);
+                        // Even trials read at once, and odd ones later.
                         match trial % 2 {
                             0 => waiting.push_front((cluster.now(), trial)),
                             _ => waiting.push_back((cluster.now().plus(later), trial)),
@@ -234,7 +272,8 @@ impl Experiment<'_> {
                     Err(error) => return Err(error),
                 }
                 // A request that ran out of time has shown nobody a stale value.
-                fresh[trial % 2] += u64::from(!matches!(answer, Ok(OpReport::Read(report)) if report.value.is_none()));
+                let is_stale = matches!(answer, Ok(OpReport::Read(report)) if report.value.is_none());
+                fresh[trial % 2] += u64::from(!is_stale);
             }
         }
         Ok(([reads, writes], fresh))

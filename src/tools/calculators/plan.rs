@@ -22,24 +22,29 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let bandwidth = read_bandwidth(context.query)?;
     let data = DataVolume::read(context)?;
     let vnodes = change.layout.vnodes(context, &[8, 32, 128])?;
-    let sample = |&vnodes: &u64| {
+
+    let mut samples = Vec::new();
+    for &vnodes in &vnodes {
         let rings = change.layout.rings_for_interval(vnodes);
         let count = rings.unwrap_or(change.layout.rings_for_mean(vnodes));
         let costs = change.random_costs(context, vnodes, count, &data, bandwidth)?;
-        Ok(CostSample { vnodes, costs, has_interval: rings.is_some() })
-    };
-    let samples = vnodes.iter().map(sample).collect::<Result<Vec<_>, CommandError>>()?;
+        samples.push(CostSample { vnodes, costs, has_interval: rings.is_some() });
+    }
     let main = &samples[featured(context, &vnodes)];
     let exact = change.cost(change.layout.members(main.vnodes), &data, bandwidth);
+
     let labels: Vec<&str> = change.changed.iter().map(|node| change.label(*node)).collect();
-    let (total, nodes) = (data.within(TokenRange::ALL) as u64, change.layout.len() as u64 - u64::from(change.joins));
+    let total = data.within(TokenRange::ALL) as u64;
+    // The layout includes a joining node, which is not there before the change.
+    let nodes = change.layout.len() as u64 - u64::from(change.joins);
     let subject = format!("{} {}", if change.joins { "Adding" } else { "Removing" }, labels.join(" "));
     // The session's tokens are known. Those of a described cluster are not.
     let known = (context.cluster.is_some() && !context.query.has("--nodes")).then_some(&exact);
-    let bars = |title: &str, of: fn(&ChangeCost) -> f64| {
-        let bar = |sample: &CostSample| (counted(sample.vnodes, "vnode"), sample.mean(of), size(sample.mean(of)));
-        bar_plot(title, samples.iter().map(bar).collect(), None)
+    let bar = |sample: &CostSample| {
+        let mean = sample.mean(|cost| cost.pair_bytes);
+        (counted(sample.vnodes, "vnode"), mean, size(mean))
     };
+
     let copies = counted(change.copies.min(nodes), "copy");
     let mut remarks = vec![
         format!("Before the change: {} with {copies} of {}.", counted(nodes, "node"), bytes(total)),
@@ -52,6 +57,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     if !change.down.is_empty() {
         remarks.push(format!("Nodes that are down send nothing: {}.", change.down.join(" ")));
     }
+
     Ok(Findings {
         headline: headline(&subject, main, known, bandwidth),
         fields: vec![
@@ -66,7 +72,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             table("rows", "means of random rings", 1, samples.iter().map(CostSample::row).collect()),
             table("exact", "the ring with these node names", 1, vec![change.row(main.vnodes, &exact)]),
         ],
-        plots: vec![bars("mean bytes of the busiest pair", |cost| cost.pair_bytes)],
+        plots: vec![bar_plot("mean bytes of the busiest pair", samples.iter().map(bar).collect(), None)],
         remarks,
         has_failed: false,
     })
@@ -75,8 +81,11 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 /// Gives the cost on the `known` ring, or else the mean of the sample.
 fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, bandwidth: u64) -> String {
     let figure = |of: fn(&ChangeCost) -> f64| known.map_or(sample.mean(of), of);
-    let (moved, stranded) = (figure(|cost| cost.moved), figure(|cost| cost.stranded));
-    let (time, ring) = (duration(figure(|cost| cost.seconds)), counted(sample.vnodes, "virtual node"));
+    let moved = figure(|cost| cost.moved);
+    let stranded = figure(|cost| cost.stranded);
+    let time = duration(figure(|cost| cost.seconds));
+    let ring = counted(sample.vnodes, "virtual node");
+
     let mean = match (known, sample.interval(|cost| cost.moved)) {
         (Some(_), _) => String::new(),
         (None, None) => " on average".to_owned(),
@@ -103,7 +112,8 @@ pub fn restore_seconds(
     bandwidth: u64,
 ) -> Result<f64, CommandError> {
     let last = layout.len() - 1;
-    let (changed, down) = (vec![NodeId(last as u32)], vec![layout.labels[last].to_string()]);
+    let changed = vec![NodeId(last as u32)];
+    let down = vec![layout.labels[last].to_string()];
     let change = DescribedChange { layout: layout.clone(), changed, joins: false, copies, down };
     let costs =
         change.random_costs(context, vnodes, layout.rings_for_mean(vnodes), &DataVolume::Even(data), bandwidth)?;
@@ -149,7 +159,8 @@ impl CostSample {
     }
 
     fn row(&self) -> Vec<Figure> {
-        let (seconds, ends) = (self.mean(|cost| cost.seconds), self.interval(|cost| cost.moved));
+        let seconds = self.mean(|cost| cost.seconds);
+        let ends = self.interval(|cost| cost.moved);
         let interval = ends.map_or("-".to_owned(), |[low, high]| format!("{} to {}", size(low), size(high)));
         vec![
             Figure::count("vnodes", "vnodes", self.vnodes),
@@ -179,6 +190,7 @@ impl DescribedChange {
         let is_weight = |weight: &f64| *weight > 0.0 && *weight <= MAX_VNODES.into();
         let weight =
             query.value("--weight", grammar::ArgKind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
+
         for id in ids {
             check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
@@ -187,12 +199,16 @@ impl DescribedChange {
                 return context.refuse(format!("node '{id}' does not exist; name one, such as {}", layout.labels[0]));
             }
         }
-        match joins {
-            true if ids.len() > 1 => return context.refuse("only one node can join at a time"),
-            true => layout = layout.with(ids.first().cloned(), weight.unwrap_or(1.0)),
-            false if weight.is_some() => return context.refuse("--weight applies only to addnode"),
-            false => {}
+        if joins {
+            if ids.len() > 1 {
+                return context.refuse("only one node can join at a time");
+            }
+            layout = layout.with(ids.first().cloned(), weight.unwrap_or(1.0));
+        } else if weight.is_some() {
+            return context.refuse("--weight applies only to addnode");
         }
+
+        // Without a name, the last node changes. For a join, that is the node which was just added.
         let is_changed = |node: &usize| match ids {
             [] => node + 1 == layout.len(),
             _ => ids.iter().any(|id| **id == *layout.labels[*node]),
@@ -201,8 +217,13 @@ impl DescribedChange {
         if changed.len() == layout.len() {
             return context.refuse("no node would be left; keep at least one");
         }
+
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
-        let down = context.cluster.filter(|_| count.is_none()).map(|cluster| cluster.down_nodes()).unwrap_or_default();
+        let down = match context.cluster {
+            // With `--nodes`, the nodes are not the session's, even if they have the same names.
+            Some(cluster) if count.is_none() => cluster.down_nodes(),
+            _ => Vec::new(),
+        };
         Ok(DescribedChange { layout, changed, joins, copies, down })
     }
 
@@ -223,11 +244,13 @@ impl DescribedChange {
         let with = Ring::new(&members, self.copies as u8);
         members.retain(|member| !self.changed.contains(&member.id));
         let without = Ring::new(&members, self.copies as u8);
+        let moves = if self.joins { without.diff(&with) } else { with.diff(&without) };
+
         let is_up = |node| !self.down.iter().any(|label| label == self.label(node));
         let mut pairs = BTreeMap::<_, f64>::new();
         let mut stranded = 0.0;
         let mut sent_and_received = vec![[0.0; 2]; self.layout.len()];
-        for moved in if self.joins { without.diff(&with) } else { with.diff(&without) } {
+        for moved in moves {
             let size = data.within(moved.range);
             if !moved.old.as_slice().iter().any(|node| is_up(*node)) {
                 stranded += size;
@@ -238,10 +261,13 @@ impl DescribedChange {
                 sent_and_received[receiver.0 as usize][1] += size;
             }
         }
+
+        // A range without keys moves nothing, and its two nodes must not count as a pair.
         pairs.retain(|_, size| *size > 0.0);
         let busiest = pairs.iter().max_by(|one, other| one.1.total_cmp(other.1));
         ChangeCost {
             moved: pairs.values().sum(),
+            // A node sends and receives at the same time, each at the full bandwidth.
             seconds: sent_and_received.into_iter().flatten().fold(0.0, f64::max) / bandwidth as f64,
             stranded,
             pairs: pairs.len(),
@@ -284,6 +310,7 @@ impl DataVolume {
         let (None, Some(cluster)) = (given, context.cluster) else {
             return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
         };
+
         let keys = cluster.key_sizes()?;
         if keys.is_empty() {
             return context.refuse("the cluster holds no keys; describe its data with --data 2TB");

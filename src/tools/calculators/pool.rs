@@ -18,6 +18,7 @@ pub struct Pool {
 
 impl Pool {
     pub fn new(query: &Query, interrupt: Arc<AtomicBool>) -> Result<Pool, CommandError> {
+        // With 0, rayon chooses the number of threads.
         let count = query.count("--threads", 1..=256)?.unwrap_or(0) as usize;
         let threads = rayon::ThreadPoolBuilder::new().num_threads(count).build();
         let threads =
@@ -36,7 +37,9 @@ impl Pool {
         let bar = ProgressBar::with_draw_target(Some(count as u64), ProgressDrawTarget::hidden());
         let bar = bar.with_style(style).with_message(label.to_owned());
         let shown = OnceLock::new();
+
         let run = |index| {
+            // One `None` makes rayon skip the remaining parts.
             self.check().ok()?;
             let result = part(index);
             if bar.elapsed() > BAR_DELAY {
@@ -47,7 +50,10 @@ impl Pool {
         };
         let results: Option<_> = self.threads.install(|| (0..count).into_par_iter().with_max_len(1).map(run).collect());
         bar.finish_and_clear();
-        self.check().map(|()| results.unwrap_or_default())
+
+        // A part may have ended early at Ctrl-C, so even a full list of results is refused then.
+        self.check()?;
+        Ok(results.unwrap_or_default())
     }
 
     /// Returns an error after Ctrl-C.

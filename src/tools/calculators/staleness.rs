@@ -41,6 +41,7 @@ impl Quorums {
 
     /// Returns how many replicas may die while reads and writes work, and no acknowledged write is lost.
     pub fn survives(self) -> usize {
+        // The larger quorum must stay alive, and so must one of the W replicas that have a write.
         (self.n - self.r.max(self.w)).min(self.w - 1)
     }
 
@@ -77,11 +78,13 @@ impl ReadStrategy {
             "needed" => Some(ReadStrategy::Needed),
             _ => units::duration(text.strip_prefix("hedge:")?).map(ReadStrategy::Hedge),
         })?;
-        match (given, query.has("--measure")) {
-            (_, false) => Ok(given.unwrap_or(ReadStrategy::KVSIM)),
+        if !query.has("--measure") {
+            return Ok(given.unwrap_or(ReadStrategy::KVSIM));
+        }
+        match given {
             // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
-            (None | Some(ReadStrategy::All), true) => Ok(ReadStrategy::All),
-            (Some(_), true) => Err(query.error("--measure checks only --reads all; remove --measure or --reads")),
+            None | Some(ReadStrategy::All) => Ok(ReadStrategy::All),
+            Some(_) => Err(query.error("--measure checks only --reads all; remove --measure or --reads")),
         }
     }
 
@@ -125,22 +128,25 @@ impl StalenessModel {
         if ["--preset", "--latency", "--round-trips"].iter().filter(|flag| query.has(flag)).count() > 1 {
             return Err(query.error("--preset, --latency and --round-trips cannot be combined; give one").into());
         }
-        let (mut delays, mut name) = match (preset.zip(query.text("--preset")), query.text("--latency")) {
-            (Some((delays, name)), _) => (delays, name.to_owned()),
-            _ if let Some(path) = query.text("--round-trips") => {
-                // Two halves that are drawn apart would add up to other times than were measured.
-                let (out, back) = (read_latency(query, &format!("file:{path}"))?, Latency::Constant { ms: 0.0 });
-                let delays = Delays { write: out.clone(), read: out, ..Delays::equal(&back) };
-                (delays, format!("round trips from {path}, counted entirely on the request"))
-            }
-            (None, Some(spec)) => (Delays::equal(&read_latency(query, spec)?), spec.to_owned()),
-            (None, None) => {
-                let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.latency().clone());
-                (Delays::equal(&latency), format!("the simulated network ({latency})"))
-            }
+
+        let (mut delays, mut name) = if let Some((delays, name)) = preset.zip(query.text("--preset")) {
+            (delays, name.to_owned())
+        } else if let Some(path) = query.text("--round-trips") {
+            // Two halves that are drawn apart would add up to other times than were measured.
+            let out = read_latency(query, &format!("file:{path}"))?;
+            let back = Latency::Constant { ms: 0.0 };
+            let delays = Delays { write: out.clone(), read: out, ..Delays::equal(&back) };
+            (delays, format!("round trips from {path}, counted entirely on the request"))
+        } else if let Some(spec) = query.text("--latency") {
+            (Delays::equal(&read_latency(query, spec)?), spec.to_owned())
+        } else {
+            let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.latency().clone());
+            (Delays::equal(&latency), format!("the simulated network ({latency})"))
         };
+
         if let Some(text) = query.text("--delays") {
             let Delays { write, ack, read, response, .. } = &mut delays;
+            // A delay leaves this list when it is set, so a second word for it is refused.
             let mut unset = vec![("w=", write), ("a=", ack), ("r=", read), ("s=", response)];
             for word in text.split_whitespace() {
                 let Some((prefix, delay)) = unset.extract_if(.., |(prefix, _)| word.starts_with(*prefix)).next() else {
@@ -150,9 +156,11 @@ impl StalenessModel {
                 };
                 *delay = read_latency(query, &word[prefix.len()..])?;
             }
+            // `--delays` cannot replace the delay between data centres. If there is one, the name must show its source.
             let is_complete = unset.is_empty() && delays.remote.0 == 0;
             name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
         }
+
         let trials = query.count("--trials", 1_000..=1_000_000_000)?.unwrap_or(1_000_000);
         Ok(StalenessModel { delays, name, reads: ReadStrategy::read(query)?, trials, seed: context.seed })
     }
@@ -169,7 +177,8 @@ impl StalenessModel {
 
     /// Returns the inputs for people.
     pub fn remark(&self) -> String {
-        let (name, trials) = (&self.name, grouped(self.trials));
+        let name = &self.name;
+        let trials = grouped(self.trials);
         let Delays { write, ack, read, response, .. } = &self.delays;
         let measured =
             |delay: &Latency| if let Latency::Measured { times, .. } = delay { Some(times.len() as u64) } else { None };
@@ -193,21 +202,32 @@ impl StalenessModel {
 
     /// Runs the trials for `n` replicas.
     pub fn predict(&self, n: usize, pool: &Pool) -> Result<Prediction, CommandError> {
+        // There are N series of reads, N of writes, and one for each R and W with R + W <= N.
         let series = 2 * n + n * (n - 1) / 2;
         let counters: Vec<_> = (0..series).map(|_| Mutex::new(TimeCounter::new())).collect();
         let counter = |index: usize| counters[index].lock().unwrap_or_else(PoisonError::into_inner);
+
         pool.map(&format!("trials for N={n}"), self.trials.div_ceil(PART_TRIALS) as usize, |part| {
             let mut rng = RngStreams::new(self.seed).stream(&format!("staleness {n} {part}"));
             let mut times = vec![Vec::new(); series];
-            for _ in 0..PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS) {
+            let trials = PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS);
+            for _ in 0..trials {
                 trial(self, n, &mut rng, &mut times);
             }
-            times.iter().enumerate().for_each(|(index, times)| counter(index).add(times));
+            for (index, times) in times.iter().enumerate() {
+                counter(index).add(times);
+            }
         })?;
+
         let mut all = (0..series).map(|index| counter(index).distribution());
-        let (reads, writes) = (all.by_ref().take(n).collect(), all.by_ref().take(n).collect());
-        let fresh_after = Quorums::all(n).map(|quorums| if quorums.overlap() { None } else { all.next() });
-        let fresh_after = fresh_after.map(Option::unwrap_or_default).collect();
+        let reads = all.by_ref().take(n).collect();
+        let writes = all.by_ref().take(n).collect();
+        let mut fresh_after = Vec::new();
+        for quorums in Quorums::all(n) {
+            // Overlapping quorums have no series. Their reads are fresh at once, which is the default distribution.
+            let sampled = if quorums.overlap() { None } else { all.next() };
+            fresh_after.push(sampled.unwrap_or_default());
+        }
         Ok(Prediction { n, trials: self.trials, reads, writes, fresh_after })
     }
 }
@@ -229,12 +249,17 @@ fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
 /// for all R and W that do not overlap.
 fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
     let delays = &model.delays;
-    let [writer_centre, reader_centre] = [(); 2].map(|()| rng.below(n as u64) as usize);
-    let (mut acks, mut responses) = ([0; MAX_REPLICAS], [[None; 2]; MAX_REPLICAS]);
+    // Each replica has a data centre of its own, and each coordinator is in a random one of these.
+    let writer_centre = rng.below(n as u64) as usize;
+    let reader_centre = rng.below(n as u64) as usize;
+
+    let mut acks = [0; MAX_REPLICAS];
+    let mut responses = [[None; 2]; MAX_REPLICAS];
     for replica in 0..n {
         let mut draw =
             |latency: &Latency, centre| latency.sample(rng).0 + u64::from(centre != replica) * delays.remote.0;
-        let (written, leaves) = (draw(&delays.write, writer_centre), draw(&delays.read, reader_centre));
+        let written = draw(&delays.write, writer_centre);
+        let leaves = draw(&delays.read, reader_centre);
         acks[replica] = written + draw(&delays.ack, writer_centre);
         let first = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
         // Its earliest response if it is among the first R replicas, and if it is not.
@@ -249,7 +274,9 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
         };
     }
     acks[..n].sort_unstable();
-    let (mut next, mut heard) = (2 * n, Vec::with_capacity(n));
+
+    let mut next = 2 * n;
+    let mut heard = Vec::with_capacity(n);
     for r in 1..=n {
         heard.clear();
         heard.extend((0..n).filter_map(|replica| responses[replica][usize::from(replica >= r)]));
@@ -257,8 +284,11 @@ fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>
         heard.sort_by_key(|response| (response.arrives, response.leaves));
         series[r - 1].push(heard[r - 1].arrives);
         series[n + r - 1].push(acks[r - 1]);
+
+        // One response with the write makes the read fresh, so the smallest lag counts.
         let lags = heard[..r].iter().map(|response| response.written.saturating_sub(response.leaves));
         let fresh_from = lags.fold(u64::MAX, u64::min);
+        // Only a W up to N - R does not overlap with R.
         for done in &acks[..n - r] {
             series[next].push(fresh_from.saturating_sub(*done));
             next += 1;
@@ -289,9 +319,13 @@ pub struct Prediction {
 impl Prediction {
     /// Returns the results for one R and W.
     pub fn of(&self, r: usize, w: usize) -> QuorumTimes<'_> {
-        let (read, write, fresh_after) =
-            (&self.reads[r - 1], &self.writes[w - 1], &self.fresh_after[(r - 1) * self.n + w - 1]);
-        QuorumTimes { quorums: Quorums { n: self.n, r, w }, trials: self.trials, read, write, fresh_after }
+        QuorumTimes {
+            quorums: Quorums { n: self.n, r, w },
+            trials: self.trials,
+            read: &self.reads[r - 1],
+            write: &self.writes[w - 1],
+            fresh_after: &self.fresh_after[(r - 1) * self.n + w - 1],
+        }
     }
 
     pub fn rows(&self) -> impl Iterator<Item = QuorumTimes<'_>> {
@@ -317,12 +351,17 @@ impl QuorumTimes<'_> {
     /// trials can show.
     pub fn fresh(&self, within: f64) -> Figure {
         let share = self.fresh_after.share_within(within);
-        let text = match self.trials {
-            _ if self.quorums.overlap() => "always",
-            _ if share < 0.9999 => &chance(share),
-            30_000.. => ">99.99%",
-            3_000.. => ">99.9%",
-            _ => ">99%",
+        let text = if self.quorums.overlap() {
+            "always".to_owned()
+        } else if share < 0.9999 {
+            chance(share)
+        } else {
+            let bound = match self.trials {
+                30_000.. => ">99.99%",
+                3_000.. => ">99.9%",
+                _ => ">99%",
+            };
+            bound.to_owned()
         };
         Figure::new("fresh", "fresh", share, text)
     }
@@ -333,7 +372,8 @@ pub const QUANTILES: [f64; 3] = [0.5, 0.99, 0.999];
 
 /// Returns the [`QUANTILES`] of reads, then those of writes: field, heading and milliseconds.
 pub fn percentiles(read: &Distribution, write: &Distribution) -> [(&'static str, &'static str, f64); 6] {
-    let [read, write] = [read, write].map(|times| QUANTILES.map(|share| times.quantile(share)));
+    let read = QUANTILES.map(|share| read.quantile(share));
+    let write = QUANTILES.map(|share| write.quantile(share));
     [
         ("read_p50_ms", "read\np50", read[0]),
         ("read_p99_ms", "read\np99", read[1]),

@@ -38,6 +38,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let mut claims = Vec::new();
     for (name, compute) in SOURCES {
+        // Without an argument, this holds for every source.
         if context.query.arguments.iter().all(|wanted| wanted.eq_ignore_ascii_case(name)) {
             claims.extend(compute(context)?);
         }
@@ -50,18 +51,26 @@ fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
 }
 
 fn judge(claims: &[Claim]) -> Findings {
-    let (mut tables, mut bars, mut footnotes) = (Vec::new(), Vec::new(), Vec::new());
-    for claim in claims.iter().filter(|claim| !claim.remark.is_empty()) {
-        if !footnotes.contains(&claim.remark) {
+    // Claims with the same remark share a footnote.
+    let mut footnotes = Vec::new();
+    for claim in claims {
+        if !claim.remark.is_empty() && !footnotes.contains(&claim.remark) {
             footnotes.push(claim.remark);
         }
     }
+
+    let mut tables = Vec::new();
+    let mut bars = Vec::new();
     for group in claims.chunk_by(|one, next| one.source == next.source) {
-        let (title, rows) = (group[0].source, group.iter().map(|claim| claim.figures(&footnotes)).collect());
-        let worst = group.iter().map(Claim::distance).fold(0.0, f64::max);
-        bars.push((title.split(" (").next().unwrap_or_default().to_owned(), worst, format!("{worst:.2}")));
+        let title = group[0].source;
+        let rows = group.iter().map(|claim| claim.figures(&footnotes)).collect();
         tables.push(table("rows", title, 1, rows));
+
+        let short_title = title.split(" (").next().unwrap_or_default();
+        let worst = group.iter().map(Claim::distance).fold(0.0, f64::max);
+        bars.push((short_title.to_owned(), worst, format!("{worst:.2}")));
     }
+
     let mut remarks: Vec<_> = (1..).zip(footnotes).map(|(number, text)| format!("[{number}] {text}")).collect();
     remarks.push("tolerance: three standard errors of the published sample, plus its rounding error.".to_owned());
     let agreeing = claims.iter().filter(|claim| claim.agrees()).count();
@@ -86,11 +95,15 @@ impl Claim {
 
     /// Splits the published figure into its digits, its suffix, and the number by which the digits are divided.
     fn printed(&self) -> (&'static str, &'static str, f64) {
-        self.published.strip_suffix(" %").map_or((self.published, "", 1.0), |digits| (digits, " %", 100.0))
+        match self.published.strip_suffix(" %") {
+            Some(digits) => (digits, " %", 100.0),
+            None => (self.published, "", 1.0),
+        }
     }
 
     fn decimals(&self) -> usize {
-        self.printed().0.split_once('.').map_or(0, |(_, fraction)| fraction.len())
+        let (digits, ..) = self.printed();
+        digits.split_once('.').map_or(0, |(_, fraction)| fraction.len())
     }
 
     fn published_value(&self) -> f64 {
@@ -99,7 +112,10 @@ impl Claim {
     }
 
     fn tolerance(&self) -> f64 {
-        3.0 * self.standard_error + 0.5 / self.printed().2 / libm::exp10(self.decimals() as f64)
+        let (.., scale) = self.printed();
+        // A printed figure may be off by half of its last digit.
+        let rounding_error = 0.5 / scale / libm::exp10(self.decimals() as f64);
+        3.0 * self.standard_error + rounding_error
     }
 
     /// Returns the difference between the two figures, in tolerances.

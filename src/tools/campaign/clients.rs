@@ -33,13 +33,16 @@ impl PlanClients {
         if !self.keys.contains(&request.key) {
             self.keys.insert(request.key.clone());
         }
+
         let started = match request.op {
             PlanOp::Put(number, _) => cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options),
             PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
             PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
         };
         match started {
-            Ok(id) => drop(self.open.insert(id, (request.clone(), cluster.now()))),
+            Ok(id) => {
+                self.open.insert(id, (request.clone(), cluster.now()));
+            }
             Err(error) => *self.answers.entry(error.code().name()).or_default() += 1,
         }
     }
@@ -52,9 +55,13 @@ impl PlanClients {
             if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, start)) {
                 return Some(format!("KV-4 {}: a read shows an expired value, or hides one too early", request.key));
             }
-            *self.answers.entry(answer.as_ref().map_or_else(|error| error.code().name(), |_| "ok")).or_default() += 1;
+            let code = answer.as_ref().map_or_else(|error| error.code().name(), |_| "ok");
+            *self.answers.entry(code).or_default() += 1;
+
+            if !request.is_in_history() {
+                continue;
+            }
             let (action, finish) = match (request.op, answer) {
-                _ if !request.is_in_history() => continue,
                 (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
                 // It may have taken effect, or may do so later.
                 (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. } | Error::ReplicaDisks { .. })) => {
@@ -67,6 +74,7 @@ impl PlanClients {
             };
             self.history.push(Observation { key: request.key, start: start.0, finish, action });
         }
+
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
@@ -75,30 +83,36 @@ impl PlanClients {
 
     /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
     pub fn check_history(&self) -> Option<(Time, String)> {
+        let mut all: Vec<Observation<String>> = self.history.clone();
         // A write without an answer may have been read.
-        let open = self.open.values().filter(|(request, _)| request.is_in_history()).filter_map(|(request, start)| {
-            let PlanOp::Put(value, _) = request.op else { return None };
-            Some(Observation {
-                key: request.key.clone(),
-                start: start.0,
-                finish: None,
-                action: HistoryAction::Write(value),
-            })
-        });
-        let all: Vec<Observation<String>> = self.history.iter().cloned().chain(open).collect();
-        history::check(&all).first()?;
+        for (request, start) in self.open.values() {
+            if request.is_in_history()
+                && let PlanOp::Put(value, _) = request.op
+            {
+                let action = HistoryAction::Write(value);
+                all.push(Observation { key: request.key.clone(), start: start.0, finish: None, action });
+            }
+        }
+        if history::check(&all).is_empty() {
+            return None;
+        }
+
+        // A binary search finds the time of the first anomaly. Only reads are left out: a read may have seen a write
+        // that finished after it.
         let anomaly_by = |time: u64| {
             let earlier =
                 all.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
             history::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
         };
         let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
-        let time = *times.get(times.partition_point(|time| anomaly_by(*time).is_none()))?;
+        let first_wrong = times.partition_point(|time| anomaly_by(*time).is_none());
+        let time = *times.get(first_wrong)?;
         Some((Time(time), format!("KV-5 {}", anomaly_by(time)?)))
     }
 
     fn ignores_expiry(&self, read: &ReadReport, start: Time) -> bool {
         let answered = start.plus(read.took);
+        // A node decides on expiry by its own clock, which may be wrong by `max_skew` in either direction.
         read.expires.is_some_and(|expires| match read.value {
             Some(_) => expires.plus(self.max_skew) <= answered,
             None => expires > answered.plus(self.max_skew),

@@ -16,8 +16,10 @@ impl SeedPlan {
     pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
+
         // There are few keys. Two shards are enough to try the code that spans shards.
         let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
+        // The number is drawn even if it is given, so the draws after it are the same either way.
         config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
         config.copies = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
         config.vnodes = pick(&mut rng, &[4, 8, 16, 64]);
@@ -31,9 +33,12 @@ impl SeedPlan {
         config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
         let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
+
         let mut generator = PlanGenerator::new(rng, profile, &config, joins);
         let steps = generator.steps(ops);
 
+        // These draws have their own stream, so they do not depend on the number of steps. The limits are tiny so that
+        // a run with few keys reaches them.
         let rng = &mut streams.stream("limits");
         config.hints.capacity = if rng.below(2) == 0 { tiny(rng) } else { usize::MAX };
         config.cache_entries = tiny(rng);
@@ -50,6 +55,7 @@ impl SeedPlan {
             merge_records: tiny(rng),
         };
         config.rare_branches = rng.below(4) == 0;
+
         let outage = outage(rng);
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
         SeedPlan { config, steps, outage, damages_all }
@@ -133,8 +139,13 @@ struct PlanGenerator {
 
 impl PlanGenerator {
     fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig, joins: usize) -> PlanGenerator {
-        let (kinds, streams) = (profile.swarm(&mut rng), RngStreams::new(config.seed));
+        let kinds = profile.swarm(&mut rng);
+        let streams = RngStreams::new(config.seed);
         let ring_changes = [NemesisKind::Join, NemesisKind::Leave, NemesisKind::ForcedRemoval];
+        let mut clock_rng = streams.stream("clocks");
+        let has_large_skews = clock_rng.below(3) > 0;
+
+        // The fields are drawn in the order in which they are written. Another order gives other plans.
         PlanGenerator {
             calm: pick(&mut rng, &[4, 8, 16]),
             gap: pick(&mut rng, &[200, 1_000, 5_000, 20_000]),
@@ -156,7 +167,7 @@ impl PlanGenerator {
             founder: (joins > 0).then(|| "node1".to_owned()),
             backed_up: None,
             pending: VecDeque::new(),
-            clocks: Some(streams.stream("clocks")).take_if(|rng| rng.below(3) > 0),
+            clocks: has_large_skews.then_some(clock_rng),
             has_several_operators: streams.stream("operators").below(4) == 0,
             kinds,
             rng,
@@ -166,18 +177,27 @@ impl PlanGenerator {
     fn steps(&mut self, ops: u64) -> Vec<PlanStep> {
         let mut steps = Vec::new();
         for op in 1..=ops {
-            let joins = self.joins;
-            steps.extend(self.nemesis_op().map(PlanStep::Nemesis));
+            let joins_before = self.joins;
+            if let Some(nemesis) = self.nemesis_op() {
+                steps.push(PlanStep::Nemesis(nemesis));
+            }
             steps.push(PlanStep::Request(self.request()));
-            steps.extend((self.joins < joins).then_some(PlanStep::Advance(JOIN_TIME)));
+            // A join of a growing cluster gets time to end, because the next one would be refused while it runs.
+            if self.joins < joins_before {
+                steps.push(PlanStep::Advance(JOIN_TIME));
+            }
+
             // Some requests come at the same time.
             if self.rng.below(4) > 0 {
                 // A rare pause is long enough for failure detection, elections and retries.
                 let (least, spread) = if self.rng.below(300) == 0 { (500_000, 5_000_000) } else { (0, 2 * self.gap) };
                 steps.push(PlanStep::Advance(Time(least + self.rng.below(spread))));
             }
+
             // The last check comes with the end of the plan.
-            steps.extend((op.is_multiple_of((ops / CHECKS).max(1)) && op < ops).then_some(PlanStep::Check));
+            if op.is_multiple_of((ops / CHECKS).max(1)) && op < ops {
+                steps.push(PlanStep::Check);
+            }
         }
         steps
     }
@@ -188,6 +208,7 @@ impl PlanGenerator {
         // A history with deletes is checked by other rules, so only some keys have them.
         let has_deletes = self.deletes + self.expiring > 0 && number % 5 < 2;
         let key = format!("{}{}{number}", if has_deletes { "d" } else { "" }, level.name());
+
         let op = if self.rng.below(100) < self.reads {
             PlanOp::Get
         } else if has_deletes && self.rng.below(100) < self.deletes {
@@ -195,8 +216,10 @@ impl PlanGenerator {
         } else {
             self.last_value += 1;
             let expires = has_deletes && self.rng.below(100) < self.expiring;
-            PlanOp::Put(self.last_value, expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)))
+            let ttl = expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000));
+            PlanOp::Put(self.last_value, ttl)
         };
+
         let via = if self.rng.below(100) < self.routed { pick_node(&mut self.rng, &self.members) } else { None };
         PlanRequest { key, level, via: via.filter(|node| !self.down.contains(node)), op }
     }
@@ -212,13 +235,20 @@ impl PlanGenerator {
             self.joins -= 1;
             return self.draw(NemesisKind::Join);
         }
+
+        // Each kind has as many lots as its weight.
         let lots = || self.kinds.iter().flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
         let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
+
         // A run in which most nodes are down shows little.
         let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::ScheduledKill);
         let restarts = is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0;
         let op = self.draw(if restarts { NemesisKind::Restart } else { kind })?;
-        Some(if self.has_several_operators && op.command().is_some() { self.together_with(op) } else { op })
+
+        if self.has_several_operators && op.command().is_some() {
+            return Some(self.together_with(op));
+        }
+        Some(op)
     }
 
     /// Draws up to two more admin commands that come at the same moment as `first`.
@@ -227,7 +257,9 @@ impl PlanGenerator {
         for _ in 0..2 {
             let kind = pick(&mut self.rng, &[NemesisKind::Join, NemesisKind::Leave, NemesisKind::Clear]);
             let is_on = self.kinds.iter().any(|(other, _)| *other == kind);
-            ops.extend(self.draw(if is_on { kind } else { NemesisKind::Repair }));
+            if let Some(op) = self.draw(if is_on { kind } else { NemesisKind::Repair }) {
+                ops.push(op);
+            }
         }
         NemesisOp::Together(ops)
     }
@@ -235,17 +267,11 @@ impl PlanGenerator {
     /// Draws an operation of a kind; `None` if that is not possible now.
     fn draw(&mut self, kind: NemesisKind) -> Option<NemesisOp> {
         let PlanGenerator { rng, members, down, paused, .. } = self;
+        // A node is drawn for every kind, needed or not. Leaving this draw out would shift all later ones.
         let node = pick_node(rng, members)?;
+
         Some(match kind {
-            NemesisKind::Partition | NemesisKind::OneWay => {
-                // The third group is on neither side.
-                let mut sides = vec![Vec::new(); 3];
-                members.iter().for_each(|member| sides[rng.below(3) as usize].push(member.clone()));
-                sides.pop();
-                let is_one_way = kind == NemesisKind::OneWay;
-                (!sides.iter().any(Vec::is_empty))
-                    .then_some(NemesisOp::Fault(Fault::Partition { sides, is_one_way }))?
-            }
+            NemesisKind::Partition | NemesisKind::OneWay => partition(rng, members, kind == NemesisKind::OneWay)?,
             NemesisKind::Drop => NemesisOp::Fault(Fault::Drop { percent: 1.0 + rng.below(25) as f64 }),
             NemesisKind::Duplicate => NemesisOp::Fault(Fault::Duplicate { percent: 1.0 + rng.below(25) as f64 }),
             NemesisKind::Latency => NemesisOp::Fault(Fault::Latency(Latency::parse(pick(rng, &LATENCIES)).ok()?)),
@@ -268,7 +294,10 @@ impl PlanGenerator {
                 let damage = if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped };
                 let founder =
                     self.founder.take().filter(|founder| members.contains(founder) && !down.contains(founder));
-                let node = founder.filter(|_| kind == NemesisKind::Rot).unwrap_or(node);
+                let node = match founder {
+                    Some(founder) if kind == NemesisKind::Rot => founder,
+                    _ => node,
+                };
                 NemesisOp::Damage { node: add(down, node), damage }
             }
             // A single node has no witness.
@@ -296,15 +325,7 @@ impl PlanGenerator {
                 down.retain(|other| *other != node);
                 NemesisOp::Leave { node, force }
             }
-            NemesisKind::MessageTrap | NemesisKind::KillTrap => {
-                let time = Time(pick(rng, &[1, 20, 150, 700]) * 1_000);
-                let effect = match (kind, rng.below(2) == 0) {
-                    (NemesisKind::KillTrap, power_loss) => TrapEffect::Kill { power_loss, down_for: time },
-                    (_, true) => TrapEffect::Lose,
-                    (_, false) => TrapEffect::Delay(time),
-                };
-                NemesisOp::Trap(Trap { node, message: pick(rng, &TRAPPED), nth: tiny(rng) as u32, effect })
-            }
+            NemesisKind::MessageTrap | NemesisKind::KillTrap => NemesisOp::Trap(message_trap(rng, node, kind)),
             // A clear is rare, since it also deletes the harm that other faults have done to the data.
             NemesisKind::Clear if rng.below(4) == 0 => NemesisOp::Clear,
             NemesisKind::Repair => NemesisOp::Repair,
@@ -323,6 +344,34 @@ impl PlanGenerator {
     }
 }
 
+/// Draws a partition of the `members`; `None` if a side stays empty.
+fn partition(rng: &mut Rng, members: &[String], is_one_way: bool) -> Option<NemesisOp> {
+    let mut sides: Vec<Vec<String>> = vec![Vec::new(); 3];
+    for member in members {
+        sides[rng.below(3) as usize].push(member.clone());
+    }
+    // The third group is on neither side.
+    sides.pop();
+    if sides.iter().any(Vec::is_empty) {
+        return None;
+    }
+    Some(NemesisOp::Fault(Fault::Partition { sides, is_one_way }))
+}
+
+/// Draws a trap that waits for a message. A `KillTrap` kills `node`; any other kind loses or delays the message.
+fn message_trap(rng: &mut Rng, node: String, kind: NemesisKind) -> Trap {
+    let time = Time(pick(rng, &[1, 20, 150, 700]) * 1_000);
+    let is_severe = rng.below(2) == 0;
+    let effect = if kind == NemesisKind::KillTrap {
+        TrapEffect::Kill { power_loss: is_severe, down_for: time }
+    } else if is_severe {
+        TrapEffect::Lose
+    } else {
+        TrapEffect::Delay(time)
+    };
+    Trap { node, message: pick(rng, &TRAPPED), nth: tiny(rng) as u32, effect }
+}
+
 /// Returns a trap that cuts the power of `node` so briefly that a running change does not give up on it.
 fn power_loss_at(rng: &mut Rng, node: String, message: &'static str, nth: u32) -> Trap {
     let down_for = Time(pick(rng, &[1, 20, 150]) * 1_000);
@@ -339,7 +388,9 @@ fn pick_node(rng: &mut Rng, nodes: &[String]) -> Option<String> {
 
 /// Picks a node, and removes it from the list.
 fn take_node(rng: &mut Rng, nodes: &mut Vec<String>) -> Option<String> {
-    pick_node(rng, nodes).inspect(|node| nodes.retain(|other| other != node))
+    let node = pick_node(rng, nodes)?;
+    nodes.retain(|other| *other != node);
+    Some(node)
 }
 
 /// Adds a node to a list, and returns it.

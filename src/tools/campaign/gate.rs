@@ -57,7 +57,9 @@ impl Totals {
 }
 
 fn add_counts<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u64>) {
-    counts.iter().for_each(|(name, count)| *sums.entry(*name).or_default() += count);
+    for (name, count) in counts {
+        *sums.entry(*name).or_default() += count;
+    }
 }
 
 /// The minimum that a campaign has to do.
@@ -82,7 +84,8 @@ impl CoverageGate {
     pub(super) fn lacks(self, totals: &Totals) -> Vec<String> {
         let short = |what: &str, has: u64, floor: u64| (has < floor).then(|| format!("{what}: {has} of {floor}"));
         let (seeds, faults, percent) = self.minimum();
-        let probes = short("probes", totals.probes.len() as u64, (Probe::ALL.len() * percent).div_ceil(100) as u64);
+        let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
+        let probes = short("probes", totals.probes.len() as u64, min_probes);
         let lacks = [
             short("operations", totals.ops(), seeds * OPS_PER_SEED),
             short("faults", totals.faults(), faults),

@@ -258,7 +258,10 @@ impl fmt::Display for PlanStep {
                     PlanOp::Delete => write!(f, "del {key}"),
                 }?;
                 write!(f, " --consistency {}", level.name())?;
-                via.iter().try_for_each(|node| write!(f, " --via {node}"))
+                if let Some(node) = via {
+                    write!(f, " --via {node}")?;
+                }
+                Ok(())
             }
             PlanStep::Advance(time) => write!(f, "advance {}us", time.0),
             PlanStep::Nemesis(op) => write!(f, "{op}"),

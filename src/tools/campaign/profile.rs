@@ -70,6 +70,7 @@ impl Profile {
             Profile::BeyondBudget => &BEYOND_BUDGET,
         };
         let ends_fault = |kind| matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
+        // A kind that ends a fault takes no draw. Swapping the two conditions would change every plan.
         kinds.iter().copied().filter(|(kind, _)| ends_fault(*kind) || rng.below(2) == 0).collect()
     }
 }

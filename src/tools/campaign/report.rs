@@ -23,6 +23,7 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
         page.line("");
     }
     page.lead(&format!("{seeds}, profile {}", config.profile.name()));
+
     page.line(&format!("{} operations: {}", grouped(totals.ops()), ranked(&totals.answers)));
     page.line(&format!("{} faults: {}", grouped(totals.faults()), ranked(&totals.faults)));
     page.line(&format!("recovery actions: {}", ranked(&totals.mended)));
@@ -36,22 +37,28 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
         let why = "most voters' logs were damaged, and those voters could not be removed";
         page.line(&format!("{} ended without a leader: {why}", grouped(totals.stranded)));
     }
+
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
-    let [simulated, wall] = [totals.virtual_us, campaign.elapsed.as_micros() as u64].map(Time).map(timespan);
+    let simulated = timespan(Time(totals.virtual_us));
+    let wall = timespan(Time(campaign.elapsed.as_micros() as u64));
     let threads = counted(config.threads as u64, "thread");
     page.line(&format!("{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"));
     page.line(&format!("campaign hash {:016x}", totals.hash));
+
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
         None => page.lead("no violation"),
         Some((seed, _)) => page.error(&format!("seed {seed} violates an invariant")),
     }
-    campaign.lacks.iter().for_each(|lack| page.error(&format!("below the minimum for --gate: {lack}")));
+    for lack in &campaign.lacks {
+        page.error(&format!("below the minimum for --gate: {lack}"));
+    }
 }
 
 /// Lists the counts that are not zero, the largest first, and equal ones by name.
 fn ranked(counts: &BTreeMap<&str, u64>) -> String {
     let mut counts: Vec<_> = counts.iter().filter(|(_, count)| **count > 0).collect();
+    // The sort is stable, so equal counts keep the order of the map.
     counts.sort_by_key(|(_, count)| Reverse(**count));
     let each: Vec<String> = counts.into_iter().map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
     if each.is_empty() { "none".to_owned() } else { each.join(", ") }
@@ -61,8 +68,9 @@ fn ranked(counts: &BTreeMap<&str, u64>) -> String {
 pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let totals = &campaign.totals;
     let probes: Value = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
-    let violation = campaign.failed.as_ref();
-    let violation = violation.map(|(seed, it)| json!({ "seed": seed, "invariant": it.invariant(), "what": it.what }));
+    let failed = campaign.failed.as_ref();
+    let violation =
+        failed.map(|(seed, found)| json!({ "seed": seed, "invariant": found.invariant(), "what": found.what }));
     render::json::line(&json!({
         "command": "simulate", "ok": campaign.status() == CampaignStatus::Clean, "stopped": campaign.is_stopped,
         "profile": config.profile.name(), "first_seed": config.seeds.start(), "seeds": totals.seeds,
@@ -85,8 +93,10 @@ pub(super) fn failure(
     plans: [&SeedPlan; 2],
     run: &SeedOutcome,
 ) {
-    let (Some(violation), [_, small]) = (&run.violation, plans) else { return };
+    let Some(violation) = &run.violation else { return };
+    let [_, small] = plans;
     page.error(&violation.what);
+
     let [before, after] = plans.map(|plan| {
         let faults = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
         format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(faults as u64, "fault"))
@@ -96,20 +106,28 @@ pub(super) fn failure(
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}"));
     page.line("");
+
     let planned = run.step_times.iter().zip(&small.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));
     let steps = planned.map(|(at, step)| (*at, step.to_string())).chain(run.healing.iter().cloned());
-    for (at, text) in steps.filter(|(at, _)| *at <= violation.at).chain([(violation.at, violation.what.clone())]) {
+    // A violation may be found long after it happened. The steps in between did not lead to it.
+    let leading = steps.filter(|(at, _)| *at <= violation.at);
+    for (at, text) in leading.chain([(violation.at, violation.what.clone())]) {
+        // Only the first line of a folded step shows the time.
         let mut time = timespan(at);
         for line in render::fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
             page.row(&format!("{:>TIME_WIDTH$}  {line}", std::mem::take(&mut time)));
         }
     }
+
     if let Some((key, messages)) = &run.messages_about {
-        ["", &format!("the last messages about {key}:"), ""].into_iter().for_each(|line| page.line(line));
+        page.line("");
+        page.line(&format!("the last messages about {key}:"));
+        page.line("");
         let last = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
         render::diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
     }
+
     let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
     page.line("");

@@ -42,29 +42,44 @@ impl Campaign {
 #[expect(clippy::disallowed_methods, reason = "the duration of a campaign is the user's time")]
 pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: impl Fn(&Totals)) -> Campaign {
     let started = Instant::now();
-    let (first, taken, last) = (*config.seeds.start(), AtomicU64::new(0), &AtomicU64::new(*config.seeds.end()));
+    let first = *config.seeds.start();
+    let taken = AtomicU64::new(0);
+    // A failing seed lowers this, so that no higher seed is begun.
+    let last = &AtomicU64::new(*config.seeds.end());
     let take_seed = &|| {
         let is_over = stop.load(Relaxed) || config.duration.is_some_and(|duration| started.elapsed() >= duration);
         if is_over { None } else { first.checked_add(taken.fetch_add(1, Relaxed)) }
     };
+
     let mut campaign = Campaign::default();
     thread::scope(|scope| {
         let (sender, receiver) = mpsc::channel();
+        // The last thread gets the original sender. So the channel closes when all threads have ended.
         for sender in std::iter::repeat_n(sender, config.threads) {
             scope.spawn(move || {
-                let mut seeds = std::iter::from_fn(take_seed).take_while(|seed| *seed <= last.load(Relaxed));
-                seeds.try_for_each(|seed| {
+                while let Some(seed) = take_seed()
+                    && seed <= last.load(Relaxed)
+                {
                     let outcome = play_seed(config, seed);
-                    last.fetch_min(if outcome.violation.is_some() { seed } else { u64::MAX }, Relaxed);
-                    sender.send((seed, outcome)).ok()
-                })
+                    if outcome.violation.is_some() {
+                        last.fetch_min(seed, Relaxed);
+                    }
+                    if sender.send((seed, outcome)).is_err() {
+                        break;
+                    }
+                }
             });
         }
+
         // Outcomes arrive in any order, and are added in the order of their seeds.
-        let (mut early, mut next) = (BTreeMap::new(), first);
+        let mut early = BTreeMap::new();
+        let mut next = first;
         for (seed, outcome) in receiver {
             early.insert(seed, outcome);
-            while let Some(outcome) = early.remove(&next).filter(|_| campaign.failed.is_none()) {
+            // Seeds above a failed one may have been under way. Counting them would make the totals depend on timing.
+            while let Some(outcome) = early.remove(&next)
+                && campaign.failed.is_none()
+            {
                 campaign.totals.add(&outcome);
                 campaign.failed = outcome.violation.map(|violation| (next, violation));
                 next = next.saturating_add(1);
@@ -72,8 +87,12 @@ pub(super) fn play_all(config: &CampaignConfig, stop: &AtomicBool, progress: imp
             progress(&campaign.totals);
         }
     });
+
     let is_stopped = stop.load(Relaxed);
-    let lacks = config.gate.filter(|_| !is_stopped).map_or_else(Vec::new, |gate| gate.lacks(&campaign.totals));
+    let lacks = match config.gate {
+        Some(gate) if !is_stopped => gate.lacks(&campaign.totals),
+        _ => Vec::new(),
+    };
     Campaign { elapsed: started.elapsed(), is_stopped, lacks, ..campaign }
 }
 
@@ -81,9 +100,12 @@ fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
     let plan = config.plan(seed);
     let mut outcome = play(&plan);
     if outcome.violation.is_none() && seed.is_multiple_of(TWICE_EVERY) {
-        let (one, other) = (outcome.hash, play(&plan).hash);
-        let what = format!("DET-1 two runs of the seed gave the hashes {one:016x} and {other:016x}");
-        outcome.violation = (one != other).then_some(Violation { what, at: outcome.took, steps: plan.steps.len() });
+        let one = outcome.hash;
+        let other = play(&plan).hash;
+        if one != other {
+            let what = format!("DET-1 two runs of the seed gave the hashes {one:016x} and {other:016x}");
+            outcome.violation = Some(Violation { what, at: outcome.took, steps: plan.steps.len() });
+        }
     }
     outcome
 }

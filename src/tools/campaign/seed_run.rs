@@ -84,12 +84,14 @@ pub fn play_with_trace(plan: &SeedPlan) -> SeedOutcome {
 }
 
 fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
+    // `SeedRun::play` catches the panics of the steps. This catches those before and after them.
     let played = panic::catch_unwind(|| {
         let mut run = SeedRun::new(plan)?;
         prepare(&mut run.cluster);
         run.outcome.violation = run.play();
         Ok::<_, Error>(run.into_outcome())
     });
+
     let (what, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
         Ok(Err(error)) => (format!("MOVE-4 the cluster does not start: {error}"), 0),
@@ -102,12 +104,16 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
     let mut run = SeedRun::new(plan).ok()?;
     run.cluster.start_recording();
-    let (text, ok) = run.play().map_or(("every invariant holds".to_owned(), true), |violation| (violation.what, false));
+    let (text, ok) = match run.play() {
+        Some(violation) => (violation.what, false),
+        None => ("every invariant holds".to_owned(), true),
+    };
     run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
     Some(run.cluster)
 }
 
 fn panic_text(panic: &dyn Any) -> String {
+    // A formatted message is a `String`, and a literal one is a `&str`.
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     format!("PANIC {}", text.unwrap_or("(no message)"))
 }
@@ -147,14 +153,22 @@ impl<'a> SeedRun<'a> {
         let interrupt = Arc::new(AtomicBool::new(false));
         cluster.watch(true);
         cluster.set_interrupt(Arc::clone(&interrupt));
-        let (clients, jobs, outcome) = Default::default();
-        Ok(SeedRun { plan, cluster, disk, clients, jobs, outcome, interrupt })
+        Ok(SeedRun {
+            plan,
+            cluster,
+            disk,
+            clients: PlanClients::default(),
+            jobs: Vec::new(),
+            outcome: SeedOutcome::default(),
+            interrupt,
+        })
     }
 
     /// Plays the steps and the healing. Returns the first violation.
     fn play(&mut self) -> Option<Violation> {
         let played = panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
-        let (at, what) = match played.unwrap_or_else(|panic| violation(panic_text(&*panic))).err()? {
+        let result = played.unwrap_or_else(|panic| violation(panic_text(&*panic)));
+        let (at, what) = match result.err()? {
             EarlyEnd::Violation(what) => (self.cluster.now(), what),
             EarlyEnd::ViolationAt(at, what) => (at, what),
         };
@@ -198,8 +212,12 @@ impl<'a> SeedRun<'a> {
         if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
             self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
         }
-        // A command that was only interrupted goes on by itself.
-        let has_begun = self.apply(op).map_or_else(|error| error.code() == ErrorCode::ChangeInProgress, |()| true);
+
+        let has_begun = match self.apply(op) {
+            Ok(()) => true,
+            // A command that was only interrupted goes on by itself.
+            Err(error) => error.code() == ErrorCode::ChangeInProgress,
+        };
         let mends = matches!(
             op,
             NemesisOp::Restart(_)
@@ -217,6 +235,8 @@ impl<'a> SeedRun<'a> {
         if let NemesisOp::Together(ops) = op {
             return self.start_jobs(ops);
         }
+
+        // A command that waited for its end would keep the next requests and faults from overlapping with it.
         self.interrupt.store(true, Ordering::Relaxed);
         let result = op.apply(&mut self.cluster);
         self.interrupt.store(false, Ordering::Relaxed);
@@ -225,29 +245,47 @@ impl<'a> SeedRun<'a> {
 
     /// Takes the answers that have arrived, and ends the run at the first violation seen.
     fn collect(&mut self) -> RunResult {
-        let wrong_answer = self.poll_jobs().or(self.clients.collect(&mut self.cluster));
+        // Both run in any case, because they also take the answers.
+        let wrong_result = self.poll_jobs();
+        let wrong_answer = self.clients.collect(&mut self.cluster);
+
+        // The cluster's own violation comes first: it has the time at which it happened.
         if let Some((at, what)) = self.cluster.first_violation() {
             return Err(EarlyEnd::ViolationAt(*at, what.clone()));
         }
-        wrong_answer.map_or(Ok(()), violation)
+        match wrong_result.or(wrong_answer) {
+            Some(what) => violation(what),
+            None => Ok(()),
+        }
     }
 
     fn check(&mut self) -> RunResult {
         self.collect()?;
         let report = self.cluster.check();
         self.outcome.checks += report.checked.iter().map(|(_, things)| things).sum::<u64>();
-        report.violations.into_iter().next().map_or(Ok(()), violation)
+        match report.violations.into_iter().next() {
+            Some(what) => violation(what),
+            None => Ok(()),
+        }
     }
 
     fn into_outcome(self) -> SeedOutcome {
         let SeedRun { cluster, clients, mut outcome, .. } = self;
         let key = outcome.violation.as_ref().and_then(|violation| violation.key(&clients.keys));
         let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
+
         let network = cluster.network();
         let hits = [network.drop.hits, network.duplicate.hits, network.corrupt.hits];
         outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
-        let (messages, took, hash) = (cluster.messages_sent(), cluster.now(), cluster.event_hash());
-        SeedOutcome { answers: clients.answers, messages, took, hash, messages_about, ..outcome }
+
+        SeedOutcome {
+            answers: clients.answers,
+            messages: cluster.messages_sent(),
+            took: cluster.now(),
+            hash: cluster.event_hash(),
+            messages_about,
+            ..outcome
+        }
     }
 }

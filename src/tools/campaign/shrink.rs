@@ -21,9 +21,11 @@ pub fn shrink(
     shrinker.try_change(|_| {});
     shrinker.try_change(|plan| plan.config.rare_branches = false);
     shrinker.try_change(|plan| plan.outage = None);
+
     shrinker.leave_out_kinds();
     shrinker.leave_out_runs();
     while shrinker.best.config.nodes > 1 && shrinker.try_change(|plan| plan.config.nodes -= 1) {}
+    // A smaller cluster may fail with fewer steps.
     shrinker.leave_out_runs();
     shrinker.best
 }
@@ -40,8 +42,16 @@ impl Shrinker<'_> {
     fn try_change(&mut self, change: impl FnOnce(&mut SeedPlan)) -> bool {
         let mut plan = self.best.clone();
         change(&mut plan);
-        let violation = if (self.stop)() { None } else { (self.play)(&plan).violation };
-        let Some(violation) = violation.filter(|found| found.invariant() == self.invariant) else { return false };
+        if (self.stop)() {
+            return false;
+        }
+
+        let Some(violation) = (self.play)(&plan).violation else { return false };
+        // A violation of another invariant may be another bug.
+        if violation.invariant() != self.invariant {
+            return false;
+        }
+
         // Steps after the violation have nothing to do with it.
         plan.steps.truncate(violation.steps);
         self.best = plan;
@@ -55,7 +65,8 @@ impl Shrinker<'_> {
             PlanStep::Nemesis(op) => Some(op.name().to_owned()),
             PlanStep::Advance(_) | PlanStep::Check => None,
         };
-        for left_out in self.best.steps.iter().filter_map(name).collect::<BTreeSet<String>>() {
+        let names: BTreeSet<String> = self.best.steps.iter().filter_map(name).collect();
+        for left_out in names {
             self.try_change(|plan| plan.steps.retain(|step| name(step).as_ref() != Some(&left_out)));
         }
     }
@@ -63,20 +74,30 @@ impl Shrinker<'_> {
     fn leave_out_runs(&mut self) {
         let mut length = self.best.steps.len().div_ceil(2);
         while length > 0 && !(self.stop)() {
-            let (mut start, mut is_smaller) = (0, false);
+            let mut start = 0;
+            let mut is_smaller = false;
             while start < self.best.steps.len() {
                 let end = (start + length).min(self.best.steps.len());
                 // One check stays in the place of a run, since it may be the check that finds the violation.
-                let check =
-                    (length > 1 && self.best.steps[start..end].contains(&PlanStep::Check)).then_some(PlanStep::Check);
-                if end - start > check.iter().len()
-                    && self.try_change(|plan| drop(plan.steps.splice(start..end, check)))
-                {
+                let keeps_check = length > 1 && self.best.steps[start..end].contains(&PlanStep::Check);
+                let leave_out = |plan: &mut SeedPlan| {
+                    plan.steps.drain(start..end);
+                    if keeps_check {
+                        plan.steps.insert(start, PlanStep::Check);
+                    }
+                };
+
+                // Replacing a lone check by a check would succeed for ever.
+                let removes_steps = end - start > usize::from(keeps_check);
+                if removes_steps && self.try_change(leave_out) {
+                    // The next run has moved to `start`.
                     is_smaller = true;
                 } else {
                     start = end;
                 }
             }
+
+            // Single steps are tried again until none can go: leaving one out may have made an earlier one needless.
             if !is_smaller || length > 1 {
                 length /= 2;
             }

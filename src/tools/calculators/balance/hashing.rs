@@ -40,6 +40,7 @@ impl HashScheme {
     /// Returns Maglev with the paper's 65,537 slots, or more so that a node has at least 100.
     pub fn maglev(nodes: usize) -> HashScheme {
         let mut slots = (100 * nodes as u64).max(65_537);
+        // The size must be prime: only then does a walk with any step visit every slot.
         while (2..=slots.isqrt()).any(|divisor| slots.is_multiple_of(divisor)) {
             slots += 1;
         }
@@ -57,6 +58,7 @@ impl HashScheme {
             HashScheme::Ring { vnodes, copies } => KeyLocator::Ring(Ring::new(&layout.members(vnodes), copies)),
             HashScheme::Jump => KeyLocator::Jump(layout.len()),
             HashScheme::Rendezvous => {
+                // A float cannot be the key of a map, but its bits can.
                 let mut groups = BTreeMap::<_, Vec<_>>::new();
                 for (node, label) in labels.enumerate() {
                     groups.entry(layout.weights[node].to_bits()).or_default().push((xxh3_64(label), node));
@@ -64,6 +66,7 @@ impl HashScheme {
                 KeyLocator::Rendezvous(groups.into_iter().map(|(bits, nodes)| (f64::from_bits(bits), nodes)).collect())
             }
             HashScheme::Maglev(slots) => {
+                // The step is never 0, or the walk would stay on its first slot.
                 let walk = |label| (xxh3_64(label) % slots, xxh3_64_with_seed(label, 1) % (slots - 1) + 1);
                 KeyLocator::Maglev(maglev_table(slots, labels.map(walk).collect(), &layout.weights))
             }
@@ -88,7 +91,9 @@ impl KeyLocator {
     pub fn count(&self, hash: u64, weight: u64, sums: &mut [u64]) {
         match self {
             KeyLocator::Ring(ring) => {
-                ring.owners(Token(hash)).as_slice().iter().for_each(|node| sums[node.0 as usize] += weight)
+                for node in ring.owners(Token(hash)).as_slice() {
+                    sums[node.0 as usize] += weight;
+                }
             }
             _ => sums[self.node(hash)] += weight,
         }
@@ -100,10 +105,16 @@ impl KeyLocator {
         match self {
             KeyLocator::Ring(ring) => {
                 for (range, owners) in ring.ranges() {
-                    owners.as_slice().iter().for_each(|node| amounts[node.0 as usize] += width(range));
+                    for node in owners.as_slice() {
+                        amounts[node.0 as usize] += width(range);
+                    }
                 }
             }
-            KeyLocator::Maglev(table) => table.iter().for_each(|node| amounts[usize::from(*node)] += 1.0),
+            KeyLocator::Maglev(table) => {
+                for node in table {
+                    amounts[usize::from(*node)] += 1.0;
+                }
+            }
             KeyLocator::Jump(_) | KeyLocator::Rendezvous(_) => return layout.fair_shares(),
         }
         normalized(&amounts)
@@ -120,6 +131,7 @@ impl KeyLocator {
             (KeyLocator::Maglev(with), KeyLocator::Maglev(without)) => {
                 with.iter().zip(without).filter(|(one, other)| one != other).count() as f64 / with.len() as f64
             }
+            // Jump hash and rendezvous move only the keys of that node.
             _ => minimum,
         };
         (moved, minimum)
@@ -138,16 +150,19 @@ impl KeyLocator {
     /// Returns the wall-clock microseconds of a lookup, from the fastest of 20 short rounds.
     pub fn lookup_time(&self) -> f64 {
         let mut rng = Rng::from_seed(0);
-        let round = |_| {
-            let (clock, mut lookups) = (MonotonicClock::start(), 0.0);
+        let mut fastest = f64::INFINITY;
+        for _ in 0..20 {
+            let clock = MonotonicClock::start();
+            let mut lookups = 0.0;
             let start = clock.now();
             while clock.now().since(start) < Time::MILLISECOND {
+                // Without `black_box`, the compiler could drop lookups whose results are not used.
                 black_box((0..500).map(|_| self.node(rng.next_u64())).sum::<usize>());
                 lookups += 500.0;
             }
-            clock.now().since(start).0 as f64 / lookups
-        };
-        (0..20).map(round).fold(f64::INFINITY, f64::min)
+            fastest = fastest.min(clock.now().since(start).0 as f64 / lookups);
+        }
+        fastest
     }
 }
 
@@ -172,6 +187,7 @@ fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
         ((product as u64 ^ (product >> 64) as u64).wrapping_mul(0xbf58_476d_1ce4_e5b9) & !0xffff) | *node as u64
     };
     let score = |(weight, draw): &(f64, u64)| libm::log(*draw as f64 / u64::MAX as f64) / weight;
+    // Within one weight the highest draw has the highest score. So only the winner of each group needs a logarithm.
     let winners = groups.iter().map(|(weight, nodes)| (*weight, nodes.iter().map(draw).fold(0, u64::max)));
     winners.max_by(|one, other| score(one).total_cmp(&score(other))).map_or(0, |(_, draw)| usize::from(draw as u16))
 }

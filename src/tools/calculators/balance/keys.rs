@@ -32,6 +32,7 @@ impl KeySource {
         let query = context.query;
         let zipf =
             query.value("--zipf", "a number from 0 to 5", |text| units::decimal(text).filter(|zipf| *zipf <= 5.0))?;
+
         let own = match query.text("--keys") {
             Some("session") => {
                 let keys = context.cluster.map(|cluster| cluster.key_sizes()).transpose()?.unwrap_or_default();
@@ -41,13 +42,15 @@ impl KeySource {
             _ => {
                 let count = |text: &str| units::count(text).filter(|count| (1..=10_000_000_000).contains(count));
                 let count = query.value("--keys", "a number from 1 to 10000M, file:PATH or session", count)?;
-                return Ok(count.or(zipf.and(Some(1_000_000))).map(|count| KeySource::Numbered { count, zipf }));
+                // `--zipf` alone also asks for keys.
+                let count = count.or(zipf.and(Some(1_000_000)));
+                return Ok(count.map(|count| KeySource::Numbered { count, zipf }));
             }
         };
-        match zipf {
-            Some(_) => Err(query.error("--zipf needs a number of keys; in a file, repeat the popular keys").into()),
-            None => Ok(Some(own)),
+        if zipf.is_some() {
+            return Err(query.error("--zipf needs a number of keys; in a file, repeat the popular keys").into());
         }
+        Ok(Some(own))
     }
 
     /// Returns the number of keys, which is guessed from the size for a file.
@@ -68,19 +71,28 @@ impl KeySource {
         let totals: Vec<_> = locators.iter().map(|(_, nodes)| Mutex::new(vec![0_u128; *nodes])).collect();
         let add = |keys: &[WeightedHash]| {
             for ((locator, nodes), totals) in locators.iter().zip(&totals) {
-                let mut sums = vec![0; *nodes];
-                keys.iter().for_each(|(hash, weight)| locator.count(*hash, *weight, &mut sums));
+                // A part is summed up on its own, so that the lock is taken once and not for every key.
+                let mut sums = vec![0_u64; *nodes];
+                for (hash, weight) in keys {
+                    locator.count(*hash, *weight, &mut sums);
+                }
                 let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
-                totals.iter_mut().zip(sums).for_each(|(total, sum): (_, u64)| *total += u128::from(sum));
+                for (total, sum) in totals.iter_mut().zip(sums) {
+                    *total += u128::from(sum);
+                }
             }
         };
         let in_parts = |count: u64, keys: &(dyn Fn(Range<u64>) -> Vec<WeightedHash> + Sync)| {
-            let part = |part: usize| add(&keys(part as u64 * PART_KEYS..count.min((part as u64 + 1) * PART_KEYS)));
+            let part = |part: usize| {
+                let first = part as u64 * PART_KEYS;
+                add(&keys(first..count.min(first + PART_KEYS)));
+            };
             context.pool.map("keys", count.div_ceil(PART_KEYS) as usize, part).map(|_| count)
         };
         let add_hashes = |hashes: &[u64]| {
             in_parts(hashes.len() as u64, &|part| part.map(|index| (hashes[index as usize], 1)).collect())
         };
+
         let count = match self {
             KeySource::Numbered { count, zipf } => in_parts(*count, &|part| numbered(part, *zipf))?,
             KeySource::File(path) => read_file(path, &context.pool, add_hashes)?,
@@ -89,6 +101,7 @@ impl KeySource {
         if count == 0 {
             return context.refuse("there are no keys to count; try --keys 1M");
         }
+
         let totals = totals.into_iter().map(|totals| totals.into_inner().unwrap_or_else(PoisonError::into_inner));
         let shares = totals.map(|totals| normalized(&Vec::from_iter(totals.iter().map(|total| *total as f64))));
         Ok((count, shares.collect()))
@@ -99,13 +112,15 @@ fn numbered(numbers: Range<u64>, zipf: Option<f64>) -> Vec<WeightedHash> {
     let mut key = format!("key:{:012}", numbers.start).into_bytes();
     let next = |number: u64| {
         let hash = xxh3_64(&key);
+        // Counting up in the digits saves formatting every key.
         for digit in key.iter_mut().rev() {
             *digit = if *digit == b'9' { b'0' } else { *digit + 1 };
             if *digit != b'0' {
                 break;
             }
         }
-        (hash, zipf.map_or(1, |zipf| (libm::exp(-zipf * libm::log(number as f64 + 1.0)) * FULL_WEIGHT) as u64))
+        let weight = zipf.map_or(1, |zipf| (libm::exp(-zipf * libm::log(number as f64 + 1.0)) * FULL_WEIGHT) as u64);
+        (hash, weight)
     };
     numbers.map(next).collect()
 }
@@ -120,16 +135,26 @@ fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comman
     };
     let unreadable = |error: io::Error| failure(error.to_string(), "check the name and the permissions");
     let mut reader = BufReader::new(File::open(path).map_err(unreadable)?);
-    let (mut line, mut hashes, mut count) = (Vec::new(), Vec::new(), 0);
+
+    let mut line = Vec::new();
+    let mut hashes = Vec::new();
+    let mut count = 0;
+    // Without the limit, a file with no line breaks would be read into memory whole.
     while reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line).map_err(unreadable)? > 0 {
         pool.check()?;
         if line.len() > MAX_LINE {
             return Err(failure("a line is too long".to_owned(), "put one key on each line"));
         }
+
         let quoted = bulk::parse_quoted(&line).map(|(key, _)| key);
         let key = quoted.as_deref().or_else(|| line.split(|byte| matches!(byte, b'\t' | b'\r' | b'\n')).next());
-        hashes.extend(key.filter(|key| !key.is_empty()).map(xxh3_64));
+        if let Some(key) = key
+            && !key.is_empty()
+        {
+            hashes.push(xxh3_64(key));
+        }
         line.clear();
+
         if hashes.len() == 1 << 20 {
             count += add(&std::mem::take(&mut hashes))?;
         }

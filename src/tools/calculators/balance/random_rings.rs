@@ -27,7 +27,8 @@ impl RandomRings {
         copies: u8,
         rings: usize,
     ) -> Result<RandomRings, CommandError> {
-        let (fair, seed) = (layout.fair_shares(), RngStreams::new(context.seed).number("rings"));
+        let fair = layout.fair_shares();
+        let seed = RngStreams::new(context.seed).number("rings");
         let rings = context.pool.map("random rings", rings, |ring| {
             let shares = if copies == 1 {
                 let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
@@ -36,10 +37,14 @@ impl RandomRings {
                 KeyLocator::Ring(Ring::new(&layout.random_members(vnodes, seed, ring), copies)).shares(layout)
             };
             let loads = loads(&shares, &fair);
-            (loads.iter().copied().fold(0.0, f64::max), (ring * loads.len() < MAX_LOADS).then_some(loads))
+            let fullest = loads.iter().copied().fold(0.0, f64::max);
+            let keeps_loads = ring * loads.len() < MAX_LOADS;
+            (fullest, keeps_loads.then_some(loads))
         })?;
+
         let fullest = sorted(rings.iter().map(|(fullest, _)| *fullest));
-        Ok(RandomRings { loads: sorted(rings.into_iter().filter_map(|(_, loads)| loads).flatten()), fullest })
+        let loads = sorted(rings.into_iter().filter_map(|(_, loads)| loads).flatten());
+        Ok(RandomRings { loads, fullest })
     }
 }
 
@@ -68,7 +73,8 @@ pub fn sorted(numbers: impl IntoIterator<Item = f64>) -> Vec<f64> {
 fn gamma(shape: f64, rng: &mut Rng) -> f64 {
     let root = (2.0 * shape - 1.0).sqrt();
     loop {
-        let (first, second) = (rng.unit(), rng.unit());
+        let first = rng.unit();
+        let second = rng.unit();
         let exponent = libm::log(first / (1.0 - first)) / root;
         let candidate = shape * libm::exp(exponent);
         if shape + (shape + root) * exponent - candidate > libm::log(4.0 * first * first * second) {

@@ -35,7 +35,8 @@ impl ReplicaSets {
     pub fn ring(members: &[Member], copies: usize) -> ReplicaSets {
         let ring = Ring::new(members, copies as u8);
         let sets = ring.ranges().map(|(_, owners)| sorted_set(copies, |index| owners.as_slice()[index].0 as u16));
-        ReplicaSets::new(members.len(), copies, sets.collect(), members.iter().all(|member| member.vnodes == 1))
+        let is_circle = members.iter().all(|member| member.vnodes == 1);
+        ReplicaSets::new(members.len(), copies, sets.collect(), is_circle)
     }
 
     /// Returns copysets (Cidon et al. 2013): the nodes are shuffled and cut into sets, once for every `copies - 1` of
@@ -46,9 +47,9 @@ impl ReplicaSets {
         let mut sets = Vec::new();
         for _ in 0..scatter_width.div_ceil((copies - 1).max(1)) {
             let shuffled: Vec<u16> = shuffle(&mut order, &mut rng).collect();
-            sets.extend(
-                (0..nodes).step_by(copies).map(|first| sorted_set(copies, |index| shuffled[(first + index) % nodes])),
-            );
+            for first in (0..nodes).step_by(copies) {
+                sets.push(sorted_set(copies, |index| shuffled[(first + index) % nodes]));
+            }
         }
         ReplicaSets::new(nodes, copies, sets, false)
     }
@@ -56,8 +57,13 @@ impl ReplicaSets {
     fn new(nodes: usize, copies: usize, mut sets: Vec<[u16; MAX_COPIES]>, is_circle: bool) -> ReplicaSets {
         sets.sort_unstable();
         sets.dedup();
+
         let mut degrees = vec![0; nodes];
-        sets.iter().flat_map(|set| &set[..copies]).for_each(|node| degrees[usize::from(*node)] += 1);
+        for set in &sets {
+            for node in &set[..copies] {
+                degrees[usize::from(*node)] += 1;
+            }
+        }
         ReplicaSets { nodes, copies, sets, max_degree: degrees.into_iter().max().unwrap_or(0), is_circle }
     }
 
@@ -78,10 +84,12 @@ impl ReplicaSets {
     /// Returns the chance of a loss where counting the sets decides it.
     pub fn obvious(&self, dead: usize) -> Option<f64> {
         let has_every_set = self.mean_dead_sets(self.copies) > 1.0 - 1e-12;
+        // Each survivor keeps at most `max_degree` sets alive.
         let survivors_miss_a_set = (self.nodes - dead) * self.max_degree < self.sets.len();
         if survivors_miss_a_set || (has_every_set && dead >= self.copies) {
             return Some(1.0);
         }
+        // So few deaths cover at most one set. The mean number of dead sets is then the chance of a loss.
         (dead <= self.copies).then(|| self.mean_dead_sets(dead))
     }
 
@@ -94,7 +102,8 @@ impl ReplicaSets {
         let series = |dead: usize| {
             let (groups, nodes) =
                 if self.is_circle { (self.nodes - dead, self.nodes - 1) } else { (self.sets.len(), self.nodes) };
-            let (mut sum, mut term) = (0.0, -1.0);
+            let mut sum = 0.0;
+            let mut term = -1.0;
             for taken in 0..groups.min(dead / self.copies) {
                 let used = taken * self.copies;
                 term *=
@@ -103,6 +112,7 @@ impl ReplicaSets {
             }
             sum
         };
+
         let chances = (0..=self.nodes).map(|dead| self.obvious(dead).unwrap_or_else(|| series(dead)));
         // Closer to 1 the terms grow so large that rounding spoils their sum.
         let mut chances: Vec<f64> = chances.take_while(|chance| *chance < 1.0 - 1e-7).collect();
@@ -114,10 +124,13 @@ impl ReplicaSets {
     pub fn by_enumeration(&self) -> Vec<f64> {
         let mut loses = vec![false; 1 << self.nodes];
         for set in &self.sets {
-            loses[set[..self.copies].iter().map(|node| 1 << node).sum::<usize>()] = true;
+            let mask: usize = set[..self.copies].iter().map(|node| 1_usize << node).sum();
+            loses[mask] = true;
         }
+
         let mut counts = vec![(0.0, 0.0); self.nodes + 1];
         for dead in 0..loses.len() {
+            // A subset loses if it does so with one node less. That smaller mask has been decided already.
             loses[dead] = loses[dead] || (0..self.nodes).any(|node| loses[dead & !(1 << node)]);
             let (losing, all) = &mut counts[dead.count_ones() as usize];
             *losing += f64::from(loses[dead]);
@@ -126,13 +139,17 @@ impl ReplicaSets {
         counts.into_iter().map(|(losing, all)| losing / all).collect()
     }
 
-    /// Needs two copies or more.
+    /// Estimates the curve from batches of trials. It needs two copies or more.
     pub fn by_sampling(&self, context: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
         let mut partners = vec![Vec::new(); self.nodes];
         for set in self.sets.iter().map(|set| &set[..self.copies]) {
-            set.iter().for_each(|node| partners[usize::from(*node)].extend(set.iter().filter(|other| *other != node)));
+            for node in set {
+                partners[usize::from(*node)].extend(set.iter().filter(|other| *other != node));
+            }
         }
-        let (pool, streams) = (&context.pool, RngStreams::new(context.seed));
+
+        let pool = &context.pool;
+        let streams = RngStreams::new(context.seed);
         let batches = pool.map("failures", BATCHES, |batch| {
             let rng = streams.stream(&format!("failures {batch}"));
             self.sample(&partners, rng, trials.div_ceil(BATCHES as u64), || pool.check().is_ok())
@@ -147,14 +164,20 @@ impl ReplicaSets {
         let kill = |is_dead: &mut [bool], node: u16| {
             is_dead[usize::from(node)] = true;
             let sets = partners[usize::from(node)].chunks_exact(self.copies - 1);
+            // The first partner is usually alive. Testing it alone is a shortcut, and does not change the result.
             sets.filter(|others| {
                 is_dead[usize::from(others[0])] && others.iter().all(|other| is_dead[usize::from(*other)])
             })
             .count()
         };
+
+        // A loss counts as rare while less than one set dies on average. There the curve comes from `shares`, the
+        // trials that begin with a dead set. Beyond that it comes from `first_losses`, the plain trials.
         let rare = (0..=self.nodes).take_while(|dead| self.mean_dead_sets(*dead) < 1.0).count();
-        let (mut shares, mut first_losses) = (vec![0.0; rare], vec![0.0; self.nodes + 1]);
-        let (mut order, mut is_dead) = ((0..self.nodes as u16).collect::<Vec<_>>(), vec![false; self.nodes]);
+        let mut shares = vec![0.0; rare];
+        let mut first_losses = vec![0.0; self.nodes + 1];
+        let mut order: Vec<u16> = (0..self.nodes as u16).collect();
+        let mut is_dead = vec![false; self.nodes];
         for _ in (0..trials).take_while(|_| goes_on()) {
             is_dead.fill(false);
             let survived = shuffle(&mut order, &mut rng).take_while(|node| kill(&mut is_dead, *node) == 0).count();
@@ -170,6 +193,7 @@ impl ReplicaSets {
                 *share += 1.0 / dead_sets.max(1) as f64;
             }
         }
+
         let mut losses = 0.0;
         let chance = |dead: usize| {
             losses += first_losses[dead];

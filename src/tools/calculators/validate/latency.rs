@@ -36,9 +36,13 @@ const MISPRINT: &str = "The paper and the ymmr preset use Pareto(3, 3.35) for wr
                         and so do the YMMR figures here.";
 
 pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
-    let (mut claims, mut fresh_claims) = (Vec::new(), Vec::new());
+    let mut claims = Vec::new();
+    // These are kept apart and come last, because only neighbouring claims of a source share a table.
+    let mut fresh_claims = Vec::new();
     for (name, source, reads, writes) in TABLE {
-        let (prediction, misprint) = (predict(context, name)?, if name == "ymmr" { MISPRINT } else { "" });
+        let prediction = predict(context, name)?;
+        let misprint = if name == "ymmr" { MISPRINT } else { "" };
+
         for ((r, published), times) in (1..).zip(reads).zip(&prediction.reads) {
             claims.push(Claim::new(source, &format!("R={r} read p99.9"), published, p999(times)));
         }
@@ -47,8 +51,8 @@ pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
         }
         for (_, later, published) in FRESH.into_iter().filter(|(preset, ..)| *preset == name) {
             let ours = prediction.of(1, 1).fresh_after.share_within(later);
-            let (what, error) =
-                (format!("{} after {later} ms", name.to_uppercase()), (ours * (1.0 - ours) / FRESH_TRIALS).sqrt());
+            let what = format!("{} after {later} ms", name.to_uppercase());
+            let error = (ours * (1.0 - ours) / FRESH_TRIALS).sqrt();
             fresh_claims.push(Claim::new(FRESH_SOURCE, &what, published, (ours, error)).remark(misprint));
         }
     }
@@ -62,14 +66,23 @@ pub fn predict(context: &QueryContext<'_>, name: &str) -> Result<Prediction, Com
     if name == "ymmr" {
         delays.write = latency::read(YMMR_WRITE)?;
     }
-    let (name, reads) = (name.to_owned(), ReadStrategy::All);
-    StalenessModel { delays, name, reads, trials: OUR_TRIALS, seed: context.seed }.predict(3, &context.pool)
+    let model = StalenessModel {
+        delays,
+        name: name.to_owned(),
+        reads: ReadStrategy::All,
+        trials: OUR_TRIALS,
+        seed: context.seed,
+    };
+    model.predict(3, &context.pool)
 }
 
 /// Returns the 99.9th percentile, and its standard error in the paper's sample.
 fn p999(times: &Distribution) -> (f64, f64) {
-    let error = (0.999 * 0.001 / LATENCY_TRIALS).sqrt();
-    (times.quantile(0.999), (times.quantile(0.999 + 3.0 * error) - times.quantile(0.999 - 3.0 * error)) / 6.0)
+    let share_error = (0.999 * 0.001 / LATENCY_TRIALS).sqrt();
+    // Three standard errors of the share to each side span six of the time.
+    let high = times.quantile(0.999 + 3.0 * share_error);
+    let low = times.quantile(0.999 - 3.0 * share_error);
+    (times.quantile(0.999), (high - low) / 6.0)
 }
 
 /// The paper's samples.

@@ -18,6 +18,7 @@ pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
         (100, "0.0997", ["0.76", "1.28"]),
         (1_000, "0.0316", ["0.92", "1.09"]),
     ];
+
     let mut claims = Vec::new();
     for (vnodes, published, ends) in table {
         let loads = RandomRings::draw(context, &NodeLayout::numbered(1_000), vnodes, 1, 500)?.loads;
@@ -25,15 +26,19 @@ pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
             let what = format!("{}: {what}", counted(vnodes, "vnode"));
             Claim::new("Jump hash (Lamping and Veach 2014)", &what, published, (ours, error))
         };
+
         // The error of a standard deviation grows with the excess kurtosis, which is 6 / vnodes.
         let error = spread(&loads) * ((2.0 + 6.0 / vnodes as f64) / (4.0 * SAMPLE)).sqrt();
         claims.push(claim("spread", published, spread(&loads), error));
+
         for ((what, published), share) in ["99 % from", "99 % up to"].into_iter().zip(ends).zip(INTERVAL) {
+            // The error of a quantile is how far it moves when its share moves by one standard error.
             let step = (share * (1.0 - share) / SAMPLE).sqrt();
             let error = (quantile(&loads, share + step) - quantile(&loads, share - step)) / 2.0;
             claims.push(claim(what, published, quantile(&loads, share), error));
         }
     }
+
     claims[0].remark = "The paper gives no sample size for this table. The tolerances assume 10,000 nodes, the \
                         largest power of ten that is consistent with all its figures.";
     Ok(claims)
@@ -46,8 +51,9 @@ pub fn copysets(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> 
         ReplicaSets::copysets(5_000, 3, width, context.seed).curve(context, 3_000).map(|curve| curve.chances[50])
     };
     let remark = "The paper truncates 0.157 % to 0.15 %. Our figure is truncated too.";
+    let truncated = (loss(2)? * 1e4).floor() / 1e4;
     Ok(vec![
-        Claim::new(source, "RAMCloud, scatter width 2", "0.15 %", ((loss(2)? * 1e4).floor() / 1e4, 0.0)).remark(remark),
+        Claim::new(source, "RAMCloud, scatter width 2", "0.15 %", (truncated, 0.0)).remark(remark),
         Claim::new(source, "Facebook, scatter width 10", "0.78 %", (loss(10)?, 0.0)),
     ])
 }

@@ -21,14 +21,19 @@ impl SeedRun<'_> {
         let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.say("put every key --consistency all".to_owned());
         self.on_every_key(&keys, &|cluster, key| cluster.start_put(key, &last_value(key), &everywhere))?;
-        // Damage differs from a torn tail only where a later record says that the place was synced.
+
         let labels: Vec<String> = self.labels().collect();
+        // Damage differs from a torn tail only where a later record says that the place was synced.
         let sealed = self.cluster.seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
         let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
-        let failure = |error| Some(format!("WAL-4 the nodes do not recover from their damaged logs: {error}"));
-        reopened.unwrap_or_else(failure).map_or(Ok(()), violation)?;
+        match reopened {
+            Ok(None) => {}
+            Ok(Some(what)) => return violation(what),
+            Err(error) => return violation(format!("WAL-4 the nodes do not recover from their damaged logs: {error}")),
+        }
+
         self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
         Ok(())
     }
@@ -37,6 +42,7 @@ impl SeedRun<'_> {
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<String>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
+
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = cluster.unfinished_work(&[]) {
             if cluster.now() > deadline {
@@ -44,6 +50,7 @@ impl SeedRun<'_> {
             }
             cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
         }
+
         for key in keys {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
@@ -68,17 +75,24 @@ struct DamagedLog<'a> {
     damage: LogByte,
 }
 
+/// Flips one bit in the log of each node, so that every last value keeps a copy before the damage of some log.
 fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
     let mut logs = labels.iter().map(|label| find_values(disk, label, keys)).collect::<io::Result<Vec<_>>>()?;
+
+    // The logs take turns at giving up their last value, so the surviving copies are spread over the nodes.
     for index in (0..logs.len()).cycle().take(logs.len() * keys.len()) {
         let last = logs[index].kept.last().map(|(_, key)| *key);
         let copies = logs.iter().flat_map(|log| &log.kept).filter(|(_, key)| Some(*key) == last).count();
-        if let Some((byte, _)) = logs[index].kept.pop_if(|_| copies > 1) {
+        if copies > 1
+            && let Some((byte, _)) = logs[index].kept.pop()
+        {
             logs[index].damage = byte;
         }
     }
+
     for (name, offset) in logs.into_iter().map(|log| log.damage) {
-        let (mut bytes, file) = (read(disk, &name)?, disk.open(&name)?);
+        let mut bytes = read(disk, &name)?;
+        let file = disk.open(&name)?;
         bytes[offset] ^= 1;
         file.truncate(offset as u64)?;
         file.append(&bytes[offset..])?;
@@ -93,8 +107,9 @@ fn find_values<'a>(disk: &dyn Disk, label: &str, keys: &'a BTreeSet<String>) -> 
     for name in disk.list(label)?.iter().filter(|name| name.ends_with(".wal")).map(|name| format!("{label}/{name}")) {
         let bytes = read(disk, &name)?;
         for offset in (0..bytes.len()).filter(|offset| bytes[*offset..].starts_with(b"<last")) {
-            let key = keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes())));
-            log.kept.extend(key.map(|key| ((name.clone(), offset), key.as_str())));
+            if let Some(key) = keys.iter().find(|key| bytes[offset..].starts_with(&last_value(key.as_bytes()))) {
+                log.kept.push(((name.clone(), offset), key.as_str()));
+            }
         }
         log.damage = (name, bytes.len() - 1);
     }
@@ -104,5 +119,6 @@ fn find_values<'a>(disk: &dyn Disk, label: &str, keys: &'a BTreeSet<String>) -> 
 fn read(disk: &dyn Disk, name: &str) -> io::Result<Vec<u8>> {
     let file = disk.open(name)?;
     let mut bytes = vec![0; file.size()? as usize];
-    file.read_at(0, &mut bytes).map(|()| bytes)
+    file.read_at(0, &mut bytes)?;
+    Ok(bytes)
 }

@@ -14,18 +14,22 @@ use crate::tools::campaign::plan::{NemesisOp, Outage};
 use crate::types::{Level, Time};
 
 impl SeedRun<'_> {
+    /// Ends all faults, and checks that the cluster recovers.
     pub(super) fn heal(&mut self) -> RunResult {
         let text = "Now the faults end, and the cluster must recover.";
         self.cluster.narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
         self.cluster.end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
+
         self.wait_until(Time::SECOND, |run| !run.cluster.is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
             return violation(format!("MOVE-5 '{op}' has neither a result nor an error"));
         }
+
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
+        // Nodes may stay out only if all others have started and are a quorum.
         if !damaged.is_empty() || !self.cluster.has_quorum_without(&absent) {
             absent.clear();
             damaged = self.restart_all_but(&absent);
@@ -39,14 +43,19 @@ impl SeedRun<'_> {
             self.outcome.is_stranded = true;
             return self.check();
         }
-        if let Some(outage) = self.plan.outage.filter(|_| !absent.is_empty()) {
+
+        if let Some(outage) = self.plan.outage
+            && !absent.is_empty()
+        {
             self.go_on_without(&absent, outage)?;
         }
         self.remove_or_fail(&damaged)?;
         self.remove_voters_without_votes()?;
         if self.outcome.is_stranded {
-            return self.check().and_then(|()| self.check_history());
+            self.check()?;
+            return self.check_history();
         }
+
         self.await_background_work(&[])?;
         self.check_history()?;
         if self.cluster.ring_members().is_empty() {
@@ -54,16 +63,24 @@ impl SeedRun<'_> {
             return self.check();
         }
         self.check_repair_is_idle()?;
+
         self.say("addnode last".to_owned());
-        let joined = self.cluster.add_node("last", 1.0);
-        joined.or_else(|error| violation(format!("MOVE-4 no node can join after healing: {error}")))?;
+        if let Err(error) = self.cluster.add_node("last", 1.0) {
+            return violation(format!("MOVE-4 no node can join after healing: {error}"));
+        }
         self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.is_agreed())?;
         self.check()?;
+
         // One level for each number of replicas that a level can ask for.
-        let (copies, levels) = (self.copies(), [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three]);
-        let levels = (1..=copies).filter_map(|need| levels.into_iter().find(|level| level.need(copies) == need));
+        let copies = self.copies();
+        let candidates = [Level::Quorum, Level::All, Level::One, Level::Two, Level::Three];
+        let levels = (1..=copies).filter_map(|need| candidates.into_iter().find(|level| level.need(copies) == need));
         self.use_keys(&self.clients.keys.clone(), levels, true)?;
-        if self.plan.damages_all { self.damage_all_logs() } else { Ok(()) }
+
+        if self.plan.damages_all {
+            self.damage_all_logs()?;
+        }
+        Ok(())
     }
 
     /// Notes a step of the healing.
@@ -79,7 +96,10 @@ impl SeedRun<'_> {
     }
 
     fn check_history(&self) -> RunResult {
-        self.clients.check_history().map_or(Ok(()), |(at, what)| Err(EarlyEnd::ViolationAt(at, what)))
+        match self.clients.check_history() {
+            Some((at, what)) => Err(EarlyEnd::ViolationAt(at, what)),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn labels(&self) -> impl Iterator<Item = String> + use<> {
@@ -93,18 +113,31 @@ impl SeedRun<'_> {
     /// Chooses as many nodes as a quorum can do without: first those that are down and the leader, then any.
     fn choose_absent(&self) -> Vec<String> {
         let Some(outage) = self.plan.outage else { return Vec::new() };
-        let (mut nodes, leader) = (self.cluster.nodes(), self.cluster.leader().leader);
+        let mut nodes = self.cluster.nodes();
+        let leader = self.cluster.leader().leader;
         let is_dead = |node: &NodeReport| outage == Outage::Dead && node.state == "down";
+        // `false` sorts first.
         nodes.sort_by_key(|node| !is_dead(node) && Some(&node.id) != leader.as_ref());
-        nodes.into_iter().take(self.copies().saturating_sub(1) / 2).map(|node| node.id).collect()
+
+        let minority = self.copies().saturating_sub(1) / 2;
+        nodes.into_iter().take(minority).map(|node| node.id).collect()
     }
 
     /// Restarts the nodes that are down or whose logs have failed. Returns those that refuse a damaged log.
     fn restart_all_but(&mut self, absent: &[String]) -> Vec<String> {
-        let nodes = self.cluster.nodes().into_iter().filter(|node| !absent.contains(&node.id));
-        let stopped = nodes.filter(|node| matches!(node.state, "down" | "stopped" | "read-only")).map(|node| node.id);
-        let is_damage = |error| matches!(error, Error::Storage(error) if error.is_damage());
-        stopped.filter(|node| self.operate(NemesisOp::Restart(node.clone())).is_some_and(is_damage)).collect()
+        let mut damaged = Vec::new();
+        for node in self.cluster.nodes() {
+            let is_stopped = matches!(node.state, "down" | "stopped" | "read-only");
+            if !is_stopped || absent.contains(&node.id) {
+                continue;
+            }
+            if let Some(Error::Storage(error)) = self.operate(NemesisOp::Restart(node.id.clone()))
+                && error.is_damage()
+            {
+                damaged.push(node.id);
+            }
+        }
+        damaged
     }
 
     /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
@@ -118,20 +151,25 @@ impl SeedRun<'_> {
             Outage::Mute => _ = self.operate(one_way(absent.to_vec(), others)),
         }
         self.await_background_work(absent)?;
+
         self.kill_all(absent);
         self.operate(NemesisOp::Heal(HealScope::Network));
         self.check()?;
+
         // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
         let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
         // The other half of the keys keeps its values for the removal.
-        self.use_keys(&self.clients.keys.iter().step_by(2).cloned().collect(), [Level::Quorum], can_read)?;
+        let half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
+        self.use_keys(&half, [Level::Quorum], can_read)?;
         self.outcome.probes.insert(Probe::QuorumAlone, 1);
         self.remove_or_fail(absent)
     }
 
     fn kill_all(&mut self, labels: &[String]) {
-        for node in self.cluster.nodes().into_iter().filter(|node| labels.contains(&node.id) && node.state != "down") {
-            self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
+        for node in self.cluster.nodes() {
+            if labels.contains(&node.id) && node.state != "down" {
+                self.operate(NemesisOp::Kill { node: node.id, power_loss: false });
+            }
         }
     }
 
@@ -144,12 +182,17 @@ impl SeedRun<'_> {
         if self.cluster.leader().lost_votes.is_empty() {
             return Ok(());
         }
+
+        // The other voters may still elect a leader. Then no operator is needed.
         self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && run.cluster.is_at_rest())?;
         let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.leader() else { return Ok(()) };
+
         self.kill_all(&voters);
         if self.labels().count() == 1 {
             // A node that is alone votes again once it is started.
-            voters.into_iter().for_each(|node| _ = self.operate(NemesisOp::Restart(node)));
+            for node in voters {
+                self.operate(NemesisOp::Restart(node));
+            }
         } else {
             // This is outside the fault contract: only a restart of all nodes at once would give a leader again.
             self.outcome.is_stranded = self.remove_by_force(&voters)?.is_some();
@@ -206,13 +249,17 @@ impl SeedRun<'_> {
         // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
         let ahead = self.cluster.newest_version().time.since(self.cluster.now());
         self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
-        let (copies, verbs) = (self.copies(), if can_read { "put, get and del" } else { "put" });
+
+        let copies = self.copies();
+        let verbs = if can_read { "put, get and del" } else { "put" };
         for level in levels {
             self.say(format!("{verbs} {} --consistency {}", counted(keys.len() as u64, "key"), level.name()));
             let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
             // One level tries the empty value.
             let value = if level == Level::All { "" } else { level.name() }.as_bytes();
+            // Only majorities are sure to overlap. At a lower level, a read may miss the write.
             let is_majority = 2 * level.need(copies) > copies;
+
             self.on_every_key(keys, &|cluster, key| cluster.start_put(key, value, &options))?;
             if can_read {
                 self.read_back(keys, &options, |found| !is_majority || found == Some(value))?;
@@ -234,18 +281,26 @@ impl SeedRun<'_> {
     ) -> RunResult {
         let answers = self.on_every_key(keys, &|cluster, key| cluster.start_get(key, options))?;
         let is_right = |answer: &OpReport| matches!(answer, OpReport::Read(read) if expected(read.value.as_deref()));
-        let Some((key, _)) = keys.iter().zip(answers).find(|(_, answer)| !is_right(answer)) else { return Ok(()) };
-        violation(format!("KV-3 a read of {key} misses the write just before it"))
+        for (key, answer) in keys.iter().zip(&answers) {
+            if !is_right(answer) {
+                return violation(format!("KV-3 a read of {key} misses the write just before it"));
+            }
+        }
+        Ok(())
     }
 
     /// Starts an operation on each key at once, and waits for the answers. All must succeed.
     pub(super) fn on_every_key(&mut self, keys: &KeySet, start: StartOperation<'_>) -> RunResult<Vec<OpReport>> {
         let started: Vec<_> = keys.iter().map(|key| (key, start(&mut self.cluster, key.as_bytes()))).collect();
-        let answers = started.into_iter().map(|(key, started)| {
-            let answer = started.and_then(|operation| self.cluster.wait(operation));
-            answer.or_else(|error| violation(format!("AV-1 an operation on {key} fails after healing: {error}")))
-        });
-        answers.collect()
+
+        let mut answers = Vec::with_capacity(started.len());
+        for (key, operation) in started {
+            match operation.and_then(|operation| self.cluster.wait(operation)) {
+                Ok(answer) => answers.push(answer),
+                Err(error) => return violation(format!("AV-1 an operation on {key} fails after healing: {error}")),
+            }
+        }
+        Ok(answers)
     }
 
     /// Lets time pass until the run `is_ready`, at most for the `timeout`.

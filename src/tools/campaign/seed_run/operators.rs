@@ -7,8 +7,10 @@ use crate::tools::campaign::plan::NemesisOp;
 impl SeedRun<'_> {
     /// Starts all commands before any of them reaches the leader. Returns the last error if none has started.
     pub(super) fn start_jobs(&mut self, ops: &[NemesisOp]) -> Result<(), Error> {
-        let (before, mut refused) = (self.jobs.len(), Ok(()));
-        for (op, command) in ops.iter().filter_map(|op| Some((op, op.command()?))) {
+        let before = self.jobs.len();
+        let mut refused = Ok(());
+        for op in ops {
+            let Some(command) = op.command() else { continue };
             match self.cluster.start_admin(command) {
                 Ok(job) => self.jobs.push((op.clone(), job)),
                 Err(error) => refused = Err(error),
