@@ -1,7 +1,13 @@
-//! The interface of a cluster, whether it is simulated, embedded or a set of processes: requests, reports and errors.
+//! The interface of a cluster, whether it is simulated, embedded or a set of processes.
 //!
-//! Everything here is plain data. The backends above make it, and the prompt and the servers render it.
+//! A `KeyRequest` has the same shape from the prompt or from HTTP down to the `Backend`. It ends in one of three ways:
+//! with a reply, with an error that rules out an effect, or with one that [is indeterminate](Error::is_indeterminate).
+//! Reports and errors are plain data. The backends make them, and the prompt and the servers render them.
+//!
+//! Tests: `tests/conformance.rs` runs one suite on every backend.
 
+#[cfg(feature = "cli")]
+pub(crate) mod backend;
 pub(crate) mod error;
 #[cfg(feature = "cli")]
 pub mod latency;
@@ -14,6 +20,8 @@ mod report;
 #[cfg(feature = "cli")]
 mod request;
 #[cfg(feature = "cli")]
+mod settings;
+#[cfg(feature = "cli")]
 pub(crate) mod summary;
 
 pub use error::Error;
@@ -21,4 +29,4 @@ pub use error::Error;
 pub use crate::types::{Diagnostic, ErrorCode};
 
 #[cfg(feature = "cli")]
-pub use {report::*, request::*, summary::StoredKeys};
+pub use {backend::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};

@@ -18,6 +18,7 @@
 //! checkers. Campaigns (`kvsim simulate`) run all of it under random faults.
 
 mod admin;
+mod backend;
 mod change;
 pub(crate) mod check;
 mod control;
@@ -47,7 +48,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-pub(crate) use admin::AdminJob;
+pub use admin::AdminJob;
 pub(crate) use check::probes::Probe;
 pub use faults::{Trap, TrapEffect};
 pub(crate) use record::explain::EVENT_KINDS;
@@ -58,6 +59,7 @@ pub use workload::MAX_CLIENTS;
 pub use crate::protocol::envelope::OperationId;
 
 use crate::api::AdminCommand;
+use crate::api::ClusterSettings;
 use crate::api::Error;
 use crate::api::OpenReport;
 use crate::api::latency::Latency;
@@ -72,7 +74,7 @@ use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::types::rng::{Rng, RngStreams};
-use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Time, Version};
+use crate::types::{Levels, Limits, NodeId, Time, Version};
 use check::checkers::Checkers;
 use event::SimEvent;
 use record::recorder::Recorder;
@@ -125,26 +127,47 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> ClusterConfig {
+        let ClusterSettings { copies, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints } =
+            ClusterSettings::default();
         ClusterConfig {
-            copies: 3,
-            vnodes: 128,
+            copies,
+            vnodes,
+            cache_entries,
+            sync,
+            levels,
+            timeout,
+            max_value,
+            recover_prefix,
+            hints,
             nodes: 0,
-            cache_entries: 1_000,
-            sync: SyncPolicy::Interval,
-            levels: Levels::both(Level::Quorum),
-            timeout: Time::SECOND,
             seed: 1,
-            max_value: DEFAULT_MAX_VALUE,
             segment_bytes: 64 << 20,
             table_shards: 64,
-            recover_prefix: false,
             latency: Latency::NETWORK,
-            hints: HintOptions::default(),
             agents: AgentOptions::default(),
             limits: Limits::DEFAULT,
             rare_branches: false,
             asks_all_once: false,
         }
+    }
+}
+
+impl ClusterConfig {
+    /// Returns the settings that live nodes have too.
+    pub(crate) fn settings(&self) -> ClusterSettings {
+        let ClusterConfig {
+            copies,
+            vnodes,
+            cache_entries,
+            sync,
+            levels,
+            timeout,
+            max_value,
+            recover_prefix,
+            hints,
+            ..
+        } = *self;
+        ClusterSettings { copies, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints }
     }
 }
 

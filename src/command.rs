@@ -2,7 +2,7 @@
 //!
 //! 1. [`split`] cuts a line into statements and words.
 //! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
-//! 3. [`execute()`] runs it on a [`Backend`], and returns a [`Response`], which is data.
+//! 3. [`execute()`] runs it on a [`Backend`](crate::api::Backend), and returns a [`Response`], which is data.
 //! 4. [`render`] turns the response into text or JSON.
 //!
 //! A new command, its help and its output belong here. Terminals and sessions belong in `shell`: nothing here reads a
@@ -13,7 +13,6 @@
 //! tries arbitrary input.
 
 pub mod availability;
-pub mod backend;
 pub mod bulk;
 pub mod error;
 pub mod execute;
@@ -33,7 +32,6 @@ pub mod topics;
 pub mod units;
 
 pub use availability::alternative;
-pub use backend::Backend;
 pub use error::{CommandError, UsageError};
 pub use execute::{Execution, Milestone, ProgressFn, execute, repeat};
 pub use files::FileAccess;

@@ -6,6 +6,8 @@
 //! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
 //! every step; `inline/tests.rs` covers the driver.
 
+#[cfg(feature = "cli")]
+mod backend;
 mod batch;
 mod builder;
 mod error;
@@ -29,11 +31,13 @@ use crate::api::Error as ClusterError;
 use crate::types::sync::Arc;
 use crate::types::{Key, Time, Value};
 
+#[cfg(feature = "cli")]
+pub use backend::StoreBackend;
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
 pub use listing::Iter;
 #[cfg(feature = "cli")]
-pub(crate) use serving::{BatchWrite, ExclusiveBatch, QuorumAcks, TraceOptions, TracedRead};
+pub(crate) use serving::{BatchWrite, ExclusiveBatch};
 pub use stats::{ServerStats, Stats};
 
 use inner::StoreInner;

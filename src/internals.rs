@@ -40,6 +40,11 @@ pub mod protocol {
 }
 
 #[cfg(feature = "cli")]
+pub mod remote {
+    pub use crate::remote::*;
+}
+
+#[cfg(feature = "cli")]
 pub mod shell {
     pub use crate::shell::*;
 }

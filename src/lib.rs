@@ -80,6 +80,7 @@ mod page;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod protocol;
 #[cfg(feature = "cli")]
+#[allow(missing_docs, reason = "only `internals` exports it")]
 mod remote;
 #[cfg(feature = "cli")]
 mod server;

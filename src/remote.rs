@@ -41,12 +41,8 @@ use self::http::{HttpClient, NoResponse, NodeResponse};
 pub use self::http::{NodeRequest, agent_config};
 pub use self::identity::{Identity, is_node_address};
 use self::routing_table::RoutingTable;
+use crate::api::ClusterSettings;
 use crate::api::Error;
-use crate::api::error::unchanged;
-use crate::cluster::ClusterConfig;
-use crate::command::error::lines_are;
-use crate::command::render::counted;
-use crate::command::{Command, CommandError, ProgressFn, Response, alternative, execute};
 use crate::types::Time;
 
 /// A node that can be asked.
@@ -71,7 +67,7 @@ impl fmt::Display for NodeAddr {
 pub struct LiveClient {
     flags: ClientFlags,
     /// Its levels, its timeout, and the virtual nodes of a static ring.
-    config: ClusterConfig,
+    config: ClusterSettings,
     http: HttpClient,
     routing: RoutingTable,
     /// The time at which the ring is fetched again; zero after an answer that did not fit it.
@@ -88,7 +84,7 @@ impl LiveClient {
     ///
     /// # Errors
     /// E145 if no peer answers, or none knows a ring.
-    pub fn connect(flags: ClientFlags, config: ClusterConfig) -> Result<(LiveClient, String), Error> {
+    pub fn connect(flags: ClientFlags, config: ClusterSettings) -> Result<(LiveClient, String), Error> {
         let (http, routing) = (HttpClient::new(), RoutingTable::of_peers(&flags.peers, config.vnodes));
         let (silent, unlisted, notes) = (BTreeMap::new(), Vec::new(), Vec::new());
         let mut client = LiveClient { flags, config, http, routing, refresh_at: Time(0), silent, unlisted, notes };
@@ -116,24 +112,6 @@ impl LiveClient {
     /// Returns the sentences for the user that have collected since the last call.
     pub fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
-    }
-
-    /// Executes the command called `name`. Errors of the nodes keep their own text.
-    pub fn execute(&mut self, name: &'static str, command: Command, bar: ProgressFn) -> Result<Response, CommandError> {
-        if let Some(instead) = alternative(name) {
-            return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
-        }
-        if self.flags.is_static && ["members", "leader", "removenode", "repair"].contains(&name) {
-            let instead = "start the nodes with --join, and the client without --static";
-            return Err(CommandError::NotLive { command: name, of: "peers that do not know each other", instead });
-        }
-        self.refresh();
-        match execute(self, command, bar) {
-            // The session acts on these.
-            Ok(answer @ (Response::Exit | Response::Timing { .. })) => Ok(answer),
-            Ok(answer) => Ok(Response::Live(Box::new(answer))),
-            Err(error) => Err(if self.http.is_interrupted() { stopped(name, error) } else { error }),
-        }
     }
 
     /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
@@ -188,7 +166,9 @@ impl LiveClient {
         let (pages, all) = (self.pages(&self.routing.nodes(), "/status"), self.routing.members.len());
         let reached: Vec<&str> = pages.iter().filter(|(_, page)| page.is_some()).map(|(it, _)| &*it.label).collect();
         let some_of = if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
-        let (nodes, copies) = (counted(all as u64, "node"), counted(self.routing.copies.into(), "replica"));
+        let counted = |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
+        let nodes = counted(all, "node");
+        let copies = counted(self.routing.copies.into(), "replica");
         let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
         let ring = match newest.and_then(|status| status["leader"].as_str()) {
             _ if self.flags.is_static => "client-side ring".to_owned(),
@@ -199,7 +179,7 @@ impl LiveClient {
     }
 
     /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
-    fn refresh(&mut self) {
+    pub fn refresh(&mut self) {
         if self.flags.is_static || self.http.now() < self.refresh_at {
             return;
         }
@@ -271,18 +251,6 @@ impl LiveClient {
         }
         false
     }
-}
-
-/// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
-fn stopped(command: &'static str, error: CommandError) -> CommandError {
-    let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
-    let holds = match error {
-        CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
-        CommandError::Cluster(Error::WriteUnanswered { .. }) => ": the command may or may not take effect".to_owned(),
-        CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
-        error => return error,
-    };
-    CommandError::Stopped { command, holds }
 }
 
 /// Returns E145.

@@ -16,6 +16,7 @@ mod complete;
 pub mod demo;
 mod interrupt;
 mod lesson;
+mod live;
 mod open;
 mod output;
 mod prompt;
@@ -181,7 +182,7 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
 
 /// Runs a session on live nodes.
 pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
-    let (mut client, opening) = LiveClient::connect(flags, options.config.clone())?;
+    let (mut client, opening) = LiveClient::connect(flags, options.config.settings())?;
     let mut output = options.printer();
     output.greet(&[opening], &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
     let mut session = Session::new(Subject::Live(Box::new(client)), output);

@@ -1,103 +1,124 @@
-//! Runs one script on a simulated cluster and on a live cluster of four nodes, and compares the results.
-//!
-//! What is different by nature is not compared: versions and times, who answered first, what a log or a cache holds, and
-//! the epochs that joins have taken.
+//! One suite for every backend: a map, the simulated cluster, the embedded store, and live nodes.
 
-#![cfg(all(unix, feature = "cli"))]
-#![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+#![cfg(feature = "cli")]
+#![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
-use std::process::{Command, Output};
+mod map;
+mod output;
 
-use serde_json::Value as Json;
-
-use crate::processes::world::World;
-
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/script.kv");
-
-/// Fields that are not compared, wherever they stand.
-const APART: [&str; 17] = [
-    "acks",
-    "version",
-    "virtual_us",
-    "took_us",
-    "node",
-    "existed",
-    "log_bytes",
-    "cache_hits",
-    "cache_misses",
-    "epoch",
-    "known_to",
-    "operations",
-    "phi",
-    "incarnation",
-    "heard",
-    "term",
-    "as_seen_by",
-];
+use kvsim::KeyValueStore;
+use kvsim::api::{Backend, ErrorCode};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
+use kvsim::internals::command::render::text::{TextStyle, render};
+use kvsim::internals::command::split::statements;
+use kvsim::internals::command::{CommandError, execute, parse};
+use kvsim::internals::embedded::StoreBackend;
 
 #[test]
-fn live_json_output_matches_simulation() {
-    let simulated = kvsim(&["run", SCRIPT, "--nodes", "4", "--format", "json"]);
-    let mut world = World::new();
-    let nodes = world.cluster_of(&["node1", "node2", "node3", "node4"]);
-    let peers = nodes.iter().map(|node| node.address()).collect::<Vec<_>>().join(",");
-    let script = std::fs::read_to_string(SCRIPT).expect("the script");
-    let live = kvsim(&["client", "--peers", &peers, "--timeout", "10s", "--format", "json", "-c", &script]);
-    assert_eq!(live.status.code(), simulated.status.code());
-    let (expected, answered) = (answers(&simulated.stdout), answers(&live.stdout));
-    assert!(expected.len() > 40, "{}", expected.len());
-    for (expected, answered) in expected.iter().zip(&answered) {
-        assert_eq!(answered, expected);
+fn map_conforms() {
+    let mut map = map::MapBackend::default();
+    assert_serves_keys(&mut map);
+    assert_offers(&mut map, &[]);
+}
+
+#[test]
+fn simulated_cluster_conforms() {
+    let (mut cluster, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
+    assert_serves_keys(&mut cluster);
+    assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator"]);
+}
+
+#[test]
+fn embedded_store_conforms() {
+    let store = KeyValueStore::new();
+    for node in ["node1", "node2", "node3"] {
+        store.add_server(node).unwrap();
     }
-    assert_eq!(answered.len(), expected.len());
-    let (expected, refused) = (answers(&simulated.stderr), answers(&live.stderr));
-    assert!(expected.len() > 5, "{}", expected.len());
-    assert_eq!(refused, expected);
+    let mut store = StoreBackend::new(store, |_| {});
+    assert_serves_keys(&mut store);
+    assert_offers(&mut store, &["administration", "inspection"]);
 }
 
+#[cfg(unix)]
 #[test]
-fn live_text_output_matches_simulation() {
-    let commands =
-        "put a 1; get a; get b; exists a; mput b 2 c 3; mget a d; del a; del a; keys; count; where a; keys --node x";
-    let mut world = World::new();
-    let peer = world.cluster_of(&["node1"])[0].address();
-    let words = |output: Output| {
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        // The opening line names the clock, and durations stand behind a semicolon.
-        let lines = text.lines().filter(|line| !line.starts_with("1 node"));
-        lines.map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()
-    };
-    let simulated = words(kvsim(&["--nodes", "1", "-c", commands]));
-    assert!(simulated.len() > 20, "{simulated:?}");
-    assert_eq!(words(kvsim(&["client", "--peers", &peer, "--timeout", "10s", "-c", commands])), simulated);
+fn live_nodes_conform() {
+    use kvsim::api::ClusterSettings;
+    use kvsim::internals::remote::{ClientFlags, LiveClient, NodeAddr};
+
+    let mut world = crate::processes::world::World::new();
+    let address = world.cluster_of(&["node1", "node2", "node3"])[0].address();
+    let peers = vec![NodeAddr { label: "node1".to_owned(), address, identity: None }];
+    let settings = ClusterSettings { timeout: kvsim::Time(10_000_000), ..ClusterSettings::default() };
+    let (mut client, _) =
+        LiveClient::connect(ClientFlags { peers, is_static: false, commands: None }, settings).unwrap();
+    assert_serves_keys(&mut client);
+    assert_offers(&mut client, &["administration", "inspection", "node views"]);
 }
 
-fn kvsim(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(arguments).current_dir(std::env::temp_dir()).env_remove("KVSIM_DATA_DIR");
-    command.output().expect("the program")
+/// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and times.
+fn assert_serves_keys(backend: &mut impl Backend) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys.tsv");
+    let dump = format!("dump '{}'", file.display());
+    let load = format!("load '{}'", file.display());
+    let script = [
+        ("get apple", "(nil)\n"),
+        ("put apple red", "PUT apple = red\n"),
+        ("get apple", "red\n"),
+        ("put apple green", "PUT apple = green\n"),
+        ("get apple", "green\n"),
+        ("exists apple", "true\n"),
+        ("put \"\\xff\\x00\" ''", "PUT \"\\xff\\x00\" = \"\"\n"),
+        ("get \"\\xff\\x00\"", "\n"),
+        ("del \"\\xff\\x00\"", "DEL \"\\xff\\x00\"\n"),
+        ("mput b 2 a 1", "PUT b = 2\n"),
+        ("mget a nothing b", "a = 1\nnothing (nil)\nb = 2\n"),
+        ("fill 2", "wrote 2 keys"),
+        ("keys", "a\napple\nb\nkey1\nkey2\n"),
+        (&dump, "dumped 5 keys"),
+        ("del apple", "DEL apple\n"),
+        ("del apple", "DEL apple (it was not there)\n"),
+        ("exists apple", "false\n"),
+        ("count", "4 keys\n"),
+        (&load, "loaded 5 keys"),
+        ("get apple", "green\n"),
+    ];
+    for (line, expected) in script {
+        let answer = run(backend, line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        // A write names a replica first: `[node2] PUT apple = red`.
+        let answer = answer.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map_or(&*answer, |(_, rest)| rest);
+        assert!(answer.starts_with(expected), "{line}: {answer}");
+    }
+
+    // The invalid key comes last, and still none of the others is written.
+    assert_eq!(run(backend, "mput first 1 '' 2").unwrap_err().code(), Some(ErrorCode::InvalidKey));
+    assert!(run(backend, "get first").unwrap().starts_with("(nil)"));
 }
 
-/// The objects among the lines, without what is not compared.
-fn answers(output: &[u8]) -> Vec<Json> {
-    let text = String::from_utf8(output.to_vec()).unwrap();
-    let objects = text.lines().filter(|line| line.starts_with('{')).map(|line| serde_json::from_str(line).unwrap());
-    objects.map(comparable).collect()
-}
-
-fn comparable(value: Json) -> Json {
-    match value {
-        Json::Object(fields) => {
-            // What a removal has moved is told in another way: what follows shows it.
-            let is_removal =
-                fields.get("command").is_some_and(|command| command == "removenode" || command == "repair");
-            let is_kept =
-                |name: &str| !APART.contains(&name) && (!is_removal || ["command", "ok", "code"].contains(&name));
-            Json::Object(
-                fields.into_iter().filter(|(name, _)| is_kept(name)).map(|(n, v)| (n, comparable(v))).collect(),
-            )
+/// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.
+fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
+    let needs = [
+        ("administration", vec!["consistency quorum", "repair"]),
+        ("inspection", vec!["where apple", "nodes", "show", "show node1", "keys node1", "stats", "status", "ring"]),
+        ("node views", vec!["members", "leader", "metrics"]),
+        ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
+        ("simulator", vec!["advance 1ms", "step", "clock", "events", "check", "explain put explained yes"]),
+    ];
+    for (needed, lines) in needs {
+        let expected = if offered.contains(&needed) { Ok(()) } else { Err(Some(ErrorCode::Unsupported)) };
+        for line in lines {
+            assert_eq!(run(backend, line).map(drop).map_err(|error| error.code()), expected, "{line}");
         }
-        Json::Array(items) => Json::Array(items.into_iter().map(comparable).collect()),
-        other => other,
     }
+
+    // A command that is refused has no effect.
+    let expected = if offered.contains(&"simulator") { "yes" } else { "(nil)" };
+    assert!(run(backend, "get explained").unwrap().starts_with(expected));
+}
+
+/// Executes one command, and returns its text.
+fn run(backend: &mut impl Backend, line: &str) -> Result<String, CommandError> {
+    let statement = statements(line.as_bytes())?.next().unwrap()?;
+    let response = execute(backend, parse(statement)?.command, &mut |_| Ok(()))?;
+    Ok(String::from_utf8(render(&response, TextStyle::default())).unwrap())
 }

@@ -94,6 +94,8 @@ pub enum Error {
     NoNodeAnswered { asked: String, is_write: bool, remedy: String },
     /// E202: a live node stopped answering after it may have received a write. **The write may still take effect.**
     WriteUnanswered { asked: String },
+    /// E147: the backend does not offer `what`. It is described as `on`, and `instead` is the hint.
+    Unsupported { what: &'static str, on: &'static str, instead: &'static str },
     /// E204: a ring change needs a leader, and none is elected.
     NoLeader { why: String, remedy: String },
     /// E204: the leader has stepped down during a ring change. **The change may still take effect.**
@@ -178,6 +180,7 @@ impl Error {
             | Error::ChangePaused { .. }
             | Error::ChangeNeeds { .. }
             | Error::ChangeHasNoLeader { .. } => ErrorCode::ChangeInProgress,
+            Error::Unsupported { .. } => ErrorCode::Unsupported,
             Error::LastCopy { .. } => ErrorCode::LastNode,
             Error::Forked => ErrorCode::Forked,
             Error::Setting { .. } | Error::TwoSides { .. } | Error::EmptyPath | Error::NoNodeAddress => {
@@ -291,6 +294,7 @@ impl Error {
                 error("the leader has stepped down: the next one resumes the change, or rolls it back".to_owned())
                     .hint("check /ring")
             }
+            Self::Unsupported { what, on, instead } => error(format!("{what} is not available on {on}")).hint(*instead),
             Self::NotServing { why } => error(format!("the node is not accepting requests: {why}"))
                 .hint("try again in a moment, or use another node"),
             Self::Outage(inner) => inner.diagnostic(),

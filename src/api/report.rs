@@ -53,6 +53,22 @@ pub struct WriteReport {
 }
 
 impl WriteReport {
+    /// Returns the report of a write that names no replicas.
+    pub fn new(key: &Key, version: Version) -> WriteReport {
+        WriteReport {
+            key: key.bytes().to_vec(),
+            replicas: Vec::new(),
+            acks: Vec::new(),
+            unreachable: Vec::new(),
+            needed: 0,
+            version,
+            newer: None,
+            existed: false,
+            hinted: Vec::new(),
+            took: Time(0),
+        }
+    }
+
     /// Returns the nodes that acknowledged the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
         let replicas = self.replicas.iter().filter(|node| self.acks.contains(node));
@@ -105,6 +121,30 @@ pub enum OpReport {
     Written(WriteReport),
     /// A get.
     Read(ReadReport),
+}
+
+impl OpReport {
+    /// Returns the reply to a get.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to a write.
+    pub fn into_read(self) -> ReadReport {
+        match self {
+            OpReport::Read(report) => report,
+            OpReport::Written(_) => panic!("a get is answered by a read"),
+        }
+    }
+
+    /// Returns the reply to a put or a delete.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to a get.
+    pub fn into_written(self) -> WriteReport {
+        match self {
+            OpReport::Written(report) => report,
+            OpReport::Read(_) => panic!("a put or a delete is answered by a write"),
+        }
+    }
 }
 
 /// The data movement of a completed or planned ring change.
@@ -625,4 +665,32 @@ named_enum! {
         /// `?`: suspected, or never heard of.
         Unknown = "unknown",
     }
+}
+
+/// The metrics that a backend can give.
+#[derive(Clone, Debug)]
+pub enum MetricsView {
+    /// Figures on the whole cluster, from one observer of all nodes.
+    Cluster(Box<MetricsReport>),
+    /// The counters that each node keeps.
+    Nodes(Vec<NodeCounters>),
+}
+
+/// The counters of a live node, since it was started.
+#[derive(Clone, Debug, Default)]
+pub struct NodeCounters {
+    /// The node's name.
+    pub id: String,
+    /// Operations that it coordinated.
+    pub operations: OperationCounts,
+    /// Values read from this replica's cache.
+    pub cache_hits: u64,
+    /// Values read from the log, or not found.
+    pub cache_misses: u64,
+    /// Hints that wait for unreachable replicas.
+    pub hints: u64,
+    /// The number of its tombstones.
+    pub tombstones: u64,
+    /// The size of its log, in bytes.
+    pub log_bytes: u64,
 }

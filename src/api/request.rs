@@ -1,10 +1,52 @@
 //! The requests of clients and operators.
 
-use super::report::{RepairReport, RestartReport, RingChangeReport};
-use crate::types::{Level, Time};
+use super::error::Error;
+use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
+use crate::node::ClientOp;
+use crate::types::{Key, Level, Time, Value};
+
+/// A client's request for one key.
+#[derive(Clone, Debug)]
+pub struct KeyRequest {
+    /// The key.
+    pub key: Key,
+    /// The thing to do with it.
+    pub action: KeyAction,
+    /// The consistency level, the coordinator and the TTL.
+    pub options: RequestOptions,
+}
+
+impl KeyRequest {
+    /// Returns a request, or E130 if `key` is empty or too long.
+    pub fn new(key: &[u8], action: KeyAction, options: &RequestOptions) -> Result<KeyRequest, Error> {
+        Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
+    }
+}
+
+/// The action of a [`KeyRequest`].
+#[derive(Clone, Debug)]
+pub enum KeyAction {
+    /// Reads the newest value.
+    Get,
+    /// Stores a value.
+    Put(Value),
+    /// Deletes the key, even if it has no value. The reply says whether it had one.
+    Delete,
+}
+
+impl KeyAction {
+    /// Returns the operation of a node that carries the action out. A put `expires` at that time of the node's clock.
+    pub(crate) fn into_op(self, expires: Option<Time>) -> ClientOp {
+        match self {
+            KeyAction::Get => ClientOp::Get,
+            KeyAction::Put(value) => ClientOp::Put { value: Some(value), expires },
+            KeyAction::Delete => ClientOp::Delete,
+        }
+    }
+}
 
 /// The options of a single request.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RequestOptions {
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
@@ -51,6 +93,17 @@ pub enum AdminResult {
     Added(RingChangeReport),
     /// Nodes have left.
     Removed(RingChangeReport),
+    /// Nodes have left, but their keys could not be counted.
+    HandedOver {
+        /// The nodes that have left.
+        nodes: Vec<String>,
+        /// The data that each donor sent to each receiver.
+        pairs: Vec<PairReport>,
+        /// Remarks for the user.
+        notes: Vec<String>,
+        /// The duration of the change.
+        took: Time,
+    },
     /// A node has restarted.
     Restarted(RestartReport),
     /// The replicas are equal.

@@ -151,7 +151,7 @@ impl SharedFlags {
             data_dir,
             copies: self.replicas,
             vnodes: self.vnodes,
-            config: self.config(),
+            config: self.config().settings(),
             is_alone,
             print,
         }

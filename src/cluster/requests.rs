@@ -13,7 +13,7 @@ use crate::cluster::record::trace::TraceEvent;
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Epoch, ErrorCode, Key, Level, LimitError, Time, Value};
+use crate::types::{Entry, Epoch, ErrorCode, Key, Level, LimitError, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -75,28 +75,17 @@ impl Cluster {
         if value.len() > self.config.max_value {
             return Err(LimitError::Value { len: value.len(), max: self.config.max_value }.into());
         }
-        self.start(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
+        self.start_op(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
     }
 
     /// Starts a delete without waiting.
     pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, ClientOp::Delete, options)
+        self.start_op(Key::new(key)?, ClientOp::Delete, options)
     }
 
     /// Starts a get without waiting.
     pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, ClientOp::Get, options)
-    }
-
-    /// Starts a put that expires `at` a virtual time. Without a value, it writes a tombstone and does not read first.
-    pub(crate) fn start_put_until(
-        &mut self,
-        key: &Key,
-        value: Option<&Value>,
-        at: Option<Time>,
-    ) -> Result<OperationId, Error> {
-        let op = ClientOp::Put { value: value.cloned(), expires: value.and(at) };
-        self.start(key.clone(), op, &RequestOptions::default())
+        self.start_op(Key::new(key)?, ClientOp::Get, options)
     }
 
     /// Takes the answer of a started operation, if it has one.
@@ -129,7 +118,8 @@ impl Cluster {
         Ok(report)
     }
 
-    fn start(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
+    /// Starts an operation without waiting. The size of its value is not checked.
+    pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.clients.next_operation);
         self.admit(id, key, op, options).map(|()| id)
     }

@@ -1,4 +1,4 @@
-//! Commands that only a simulated cluster has, and what to do instead on live nodes.
+//! Hints for the commands that live nodes do not offer. The backend refuses them; this only says what to do instead.
 
 /// Returns what to do instead of `command` on live nodes, or `None` if it works there too.
 pub fn alternative(command: &str) -> Option<&'static str> {

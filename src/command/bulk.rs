@@ -13,12 +13,11 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
-use super::backend::{Backend, BackendRequest, call};
 use super::error::{CommandError, lines_are};
 use super::render::counted;
 use super::response::{LoadProgress, Response};
 use super::{Milestone, ProgressFn, escape, files};
-use crate::api::{Error, RequestOptions};
+use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, WriteReport};
 use crate::types::{Key, Time};
 
 /// The first line of a file from which `load` leaves nothing out.
@@ -49,8 +48,8 @@ pub(super) fn fill(
             return Err(CommandError::Stopped { command: "fill", holds });
         }
         let (key, value) = (format!("key{number}"), format!("value{number}"));
-        let reply = call(backend, BackendRequest::Put(key.as_bytes(), value.as_bytes(), options));
-        took = took.plus(reply.map_err(|source| CommandError::Fill { number, source })?.written().took);
+        let reply = put(backend, key.as_bytes(), value.as_bytes(), options);
+        took = took.plus(reply.map_err(|source| CommandError::Fill { number, source })?.took);
         if number.is_multiple_of(FILL_REPORT_EVERY) {
             progress(Milestone::Filled(number, keys))?;
         }
@@ -99,8 +98,8 @@ pub(super) fn load(
         let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
         let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "fix the line and load again");
         let (key, value) = parse_line(text, max_value).map_err(malformed)?;
-        let reply = call(backend, BackendRequest::Put(&key, &value, options));
-        let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?.written();
+        let reply = put(backend, &key, &value, options);
+        let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?;
         (loaded.keys, loaded.took) = (number, loaded.took.plus(report.took));
         if loaded.keys.is_multiple_of(REPORT_EVERY) {
             progress(Milestone::Loaded(loaded))?;
@@ -165,11 +164,11 @@ pub(super) fn dump(
     }
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
     let (mut keys, mut bytes) = (0, 0);
-    for key in backend.key_list(None)? {
+    for key in backend.scan()?.found {
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
-        let Some(value) = call(backend, BackendRequest::Get(&key, options))?.read().value else { continue };
+        let Some(value) = get(backend, &key, options)?.value else { continue };
         let line = format_line(&key, &value);
         if keys == 0 && has_windows_marks(&line) {
             file.write_all(EXACT).map_err(unwritable)?;
@@ -185,11 +184,21 @@ pub(super) fn dump(
 
 /// Reads every key as [`dump`] does, but writes no file.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
-    for key in backend.key_list(None).unwrap_or_default() {
-        if backend.must_stop() || call(backend, BackendRequest::Get(&key, options)).is_err() {
+    for key in backend.scan().map(|scanned| scanned.found).unwrap_or_default() {
+        if backend.must_stop() || get(backend, &key, options).is_err() {
             return;
         }
     }
+}
+
+fn put(backend: &mut impl Backend, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+    let request = KeyRequest::new(key, KeyAction::Put(value.into()), options)?;
+    Ok(backend.call(request)?.into_written())
+}
+
+fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+    let request = KeyRequest::new(key, KeyAction::Get, options)?;
+    Ok(backend.call(request)?.into_read())
 }
 
 /// Returns the line for a key and its value. It is quoted only if it has to be.

@@ -214,8 +214,6 @@ pub enum CommandError {
     UndoFailed { why: String },
     /// E143: the command needs delays, and the cluster runs without them.
     NeedsTime { command: &'static str, instead: &'static str },
-    /// E147: this kind of cluster does not support the command.
-    NotLive { command: &'static str, of: &'static str, instead: &'static str },
     /// E147: the command came over the network, and would open a file on the server.
     OpensFile { command: &'static str, instead: &'static str },
     /// The user interrupted the command. `holds` describes the state, and begins with its punctuation.
@@ -242,7 +240,7 @@ impl CommandError {
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
             CommandError::NeedsTime { .. } => Some(ErrorCode::NeedsSimulation),
-            CommandError::NotLive { .. } | CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
+            CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
         }
     }
@@ -275,10 +273,6 @@ impl CommandError {
             }
             Self::NeedsTime { command, instead } => {
                 Diagnostic::new(ErrorCode::NeedsSimulation, format!("{command} is not available with --fast"))
-                    .hint(instead.to_owned())
-            }
-            Self::NotLive { command, of, instead } => {
-                Diagnostic::new(ErrorCode::Unsupported, format!("{command} is not available on {of}"))
                     .hint(instead.to_owned())
             }
             Self::OpensFile { command, instead } => Diagnostic::new(

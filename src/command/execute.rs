@@ -1,13 +1,15 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
-use super::backend::{Backend, BackendReply, BackendRequest};
+use super::parse::FaultCommand;
 use super::render::{clock, counted};
 use super::response::{KeyResult, LoadProgress, PutResponse};
-use super::{Command, CommandError, Response, UsageError, bulk};
+use super::{Command, CommandError, Response, UsageError, bulk, latency};
 use crate::api::summary::down_note;
-use crate::api::{AdminCommand, Error, RequestOptions};
-use crate::cluster::Cluster;
-use crate::types::{Key, Levels, LimitError, Time};
+use crate::api::{
+    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
+    OpReport, RequestOptions, Scanned,
+};
+use crate::types::{Key, Level, Levels, LimitError, Time};
 
 /// A callback that a long command calls now and then. An error from it stops a `load`.
 pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
@@ -30,8 +32,9 @@ const EVENTS_PER_REPORT: u64 = 50_000;
 ///
 /// # Errors
 /// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` or `fill` that
-/// stopped in the middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an interrupt
-/// ([`Cluster::set_interrupt`]), a long command ends with [`CommandError::Stopped`].
+/// stopped in the middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an
+/// interrupt, a long command ends with [`CommandError::Stopped`]. A command that needs what the backend does not offer
+/// ends with [`Error::Unsupported`].
 pub fn execute(
     backend: &mut impl Backend,
     command: Command,
@@ -41,12 +44,13 @@ pub fn execute(
         Command::Load { path, options } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         Command::Dump { path, options } => bulk::dump(backend, &path, &options),
-        Command::Advance { duration } => advance(backend.cluster(), duration, progress),
-        Command::GoTo { time } if time >= backend.cluster().now() => {
-            let duration = time.since(backend.cluster().now());
-            advance(backend.cluster(), duration, progress)
+        Command::Advance { duration } => advance(backend, duration, progress),
+        Command::GoTo { time } if time >= backend.simulator()?.virtual_time() => {
+            let duration = time.since(backend.simulator()?.virtual_time());
+            advance(backend, duration, progress)
         }
         Command::Back { .. } | Command::GoTo { .. } => {
+            backend.simulator()?;
             Err(CommandError::CannotUndo { why: "no commands were recorded".into(), remedy: "try it at the prompt" })
         }
         command => {
@@ -62,95 +66,141 @@ pub fn execute(
 }
 
 /// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
-pub fn repeat(cluster: &mut Cluster, command: Command, progress: ProgressFn<'_>) {
+pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
     match command {
-        Command::Dump { options, .. } => bulk::read_all(cluster, &options),
-        command => drop(execute(cluster, command, progress)),
+        Command::Dump { options, .. } => bulk::read_all(backend, &options),
+        command => drop(execute(backend, command, progress)),
     }
 }
 
 /// A command in progress, for callers that cannot block in [`execute`].
-#[derive(Debug)]
-pub struct Execution<P> {
+pub struct Execution<B: Backend> {
+    /// `None` once the response has been returned.
     command: Option<Command>,
+    is_checked: bool,
+    /// The admin command that has no result yet.
+    job: Option<B::Job>,
     /// The request that has no reply yet, and its start time.
-    pending: Option<(P, Time)>,
-    answers: Vec<FinishedRequest<P>>,
+    pending: Option<(B::Pending, Time)>,
+    finished: Vec<FinishedRequest<B::Pending>>,
 }
 
 /// A request with its start time, and its result. The request is `None` if it was refused before it started.
-type FinishedRequest<P> = (Option<(P, Time)>, Result<BackendReply, Error>);
+type FinishedRequest<P> = (Option<(P, Time)>, Result<OpReport, Error>);
 
-impl<P> Execution<P> {
+impl<B: Backend> Execution<B> {
     /// Prepares a command; the first poll starts it.
     /// Only [`execute`] runs commands that use files or move virtual time.
-    pub fn new(command: Command) -> Execution<P> {
-        Execution { command: Some(command), pending: None, answers: Vec::new() }
+    pub fn new(command: Command) -> Execution<B> {
+        Execution { command: Some(command), is_checked: false, job: None, pending: None, finished: Vec::new() }
     }
 
     /// Starts the next request once the previous one has its reply. Returns the response after the last.
-    pub fn poll(&mut self, backend: &mut impl Backend<Pending = P>) -> Option<Result<Response, CommandError>> {
+    pub fn poll(&mut self, backend: &mut B) -> Option<Result<Response, CommandError>> {
         let command = self.command.as_ref()?;
-        if self.pending.is_none()
-            && let Err(refused) = check(command, backend)
-        {
-            self.command = None;
-            return Some(Err(refused));
+        if !self.is_checked {
+            self.is_checked = true;
+            if let Err(refused) = check(command, backend) {
+                self.command = None;
+                return Some(Err(refused));
+            }
         }
+
+        if let Some((name, admin)) = admin_command(command) {
+            let result = self.poll_job(backend, admin).transpose()?;
+            self.command = None;
+            return Some(result.map(admin_response).map_err(|error| interrupted(backend, name, error)));
+        }
+
         loop {
             if let Some((pending, _)) = &mut self.pending {
-                let answer = backend.poll(pending)?;
-                self.answers.push((self.pending.take(), answer));
+                let reply = backend.poll(pending)?;
+                self.finished.push((self.pending.take(), reply));
             }
-            let Some(request) = request(command, self.answers.len()) else { break };
-            match backend.start(request) {
+            let Some(request) = key_request(command, self.finished.len()) else { break };
+            match request.and_then(|request| backend.start(request)) {
                 Ok(pending) => self.pending = Some((pending, backend.time().unwrap_or_default())),
-                Err(error) => self.answers.push((None, Err(error))),
+                Err(error) => self.finished.push((None, Err(error))),
             }
         }
         let command = self.command.take()?;
-        Some(respond(backend, command, std::mem::take(&mut self.answers).into_iter()))
+        Some(respond(backend, command, std::mem::take(&mut self.finished).into_iter()))
+    }
+
+    /// Starts `command` unless it runs already, and returns its result once it has ended.
+    fn poll_job(&mut self, backend: &mut B, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
+        let administration = backend.administration()?;
+        let job = match &mut self.job {
+            Some(job) => job,
+            none => none.insert(administration.start_job(command)?),
+        };
+        administration.poll_job(job).transpose()
     }
 }
 
 /// Returns the `nth` request of a command, counted from 0, or `None` after its last.
-pub(crate) fn request(command: &Command, nth: usize) -> Option<BackendRequest<'_>> {
-    use BackendRequest::{Admin, Delete, Get, Put};
-    Some(match command {
-        Command::GetMany { keys, options } => Get(keys.get(nth)?, options),
-        Command::PutMany { pairs, options } => pairs.get(nth).map(|(key, value)| Put(key, value, options))?,
+fn key_request(command: &Command, nth: usize) -> Option<Result<KeyRequest, Error>> {
+    let put = |value: &[u8]| KeyAction::Put(value.into());
+    let (key, action, options) = match command {
+        Command::GetMany { keys, options } => (keys.get(nth)?, KeyAction::Get, options),
+        Command::PutMany { pairs, options } => {
+            let (key, value) = pairs.get(nth)?;
+            (key, put(value), options)
+        }
         _ if nth > 0 => return None,
-        Command::Get { key, options, .. } | Command::Exists { key, options } => Get(key, options),
-        Command::ExplainGet { key, options, .. } => Get(key, options),
+        Command::Get { key, options, .. }
+        | Command::Exists { key, options }
+        | Command::ExplainGet { key, options, .. } => (key, KeyAction::Get, options),
         Command::Put { key, value, options } | Command::ExplainPut { key, value, options, .. } => {
-            Put(key, value, options)
+            (key, put(value), options)
         }
-        Command::Delete { key, options } => Delete(key, options),
+        Command::Delete { key, options } => (key, KeyAction::Delete, options),
+        _ => return None,
+    };
+    Some(KeyRequest::new(key, action, options))
+}
+
+/// Returns the name and the request of a command that changes the ring, or all of the data.
+fn admin_command(command: &Command) -> Option<(&'static str, AdminCommand)> {
+    Some(match command {
         Command::AddNode { id, weight, via } => {
-            Admin(AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
+            ("addnode", AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
         }
-        Command::RemoveNode { ids, force } => Admin(AdminCommand::RemoveNodes { labels: ids.clone(), force: *force }),
-        Command::Restart { id } => Admin(AdminCommand::Restart { label: id.clone() }),
-        Command::Repair => Admin(AdminCommand::Repair),
-        Command::ClearData { confirmed: true } => Admin(AdminCommand::ClearData),
+        Command::RemoveNode { ids, force } => {
+            ("removenode", AdminCommand::RemoveNodes { labels: ids.clone(), force: *force })
+        }
+        Command::Restart { id } => ("restart", AdminCommand::Restart { label: id.clone() }),
+        Command::Repair => ("repair", AdminCommand::Repair),
+        Command::ClearData { confirmed: true } => ("clear", AdminCommand::ClearData),
         _ => return None,
     })
+}
+
+fn admin_response(result: AdminResult) -> Response {
+    match result {
+        AdminResult::Added(report) => Response::NodeAdded(report),
+        AdminResult::Removed(report) => Response::NodeRemoved(report),
+        AdminResult::HandedOver { nodes, pairs, notes, took } => Response::Removed { nodes, pairs, notes, took },
+        AdminResult::Restarted(report) => Response::Restarted(report),
+        AdminResult::Repaired(report) => Response::Repaired(report),
+        AdminResult::Cleared(keys) => Response::Cleared(keys),
+    }
 }
 
 /// Builds the response to a command whose requests have all finished.
 fn respond<B: Backend>(
     backend: &mut B,
     command: Command,
-    mut answers: impl Iterator<Item = FinishedRequest<B::Pending>>,
+    mut finished: impl Iterator<Item = FinishedRequest<B::Pending>>,
 ) -> Result<Response, CommandError> {
-    let mut next = || answers.next().unwrap_or((None, Err(Error::NoNodes)));
+    let mut next = || finished.next().unwrap_or((None, Err(Error::NoNodes)));
     Ok(match command {
-        Command::Get { quiet, .. } => Response::Get { read: next().1?.read(), quiet },
-        Command::Exists { .. } => Response::Exists(next().1?.read()),
+        Command::Get { quiet, .. } => Response::Get { read: next().1?.into_read(), quiet },
+        Command::Exists { .. } => Response::Exists(next().1?.into_read()),
         Command::Put { value, options, .. } => Response::Put(put_response(backend, next().1?, value, &options)),
-        Command::Delete { .. } => Response::Deleted(next().1?.written()),
+        Command::Delete { .. } => Response::Deleted(next().1?.into_written()),
         Command::GetMany { keys, .. } => {
-            let results = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(BackendReply::read) });
+            let results = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(OpReport::into_read) });
             Response::GetMany(results.collect())
         }
         Command::PutMany { pairs, options } => {
@@ -159,57 +209,154 @@ fn respond<B: Backend>(
         }
         Command::ExplainPut { key, value, verbose, .. } => explained(backend, key, Some(value), verbose, next())?,
         Command::ExplainGet { key, verbose, .. } => explained(backend, key, None, verbose, next())?,
-        Command::AddNode { .. } => next().1.map_err(|error| interrupted(backend, "addnode", error))?.done(),
-        Command::RemoveNode { .. } => next().1.map_err(|error| interrupted(backend, "removenode", error))?.done(),
-        Command::Restart { .. } => next().1.map_err(|error| interrupted(backend, "restart", error))?.done(),
-        Command::Repair => next().1.map_err(|error| interrupted(backend, "repair", error))?.done(),
-        Command::ClearData { .. } => next().1?.done(),
-        Command::PlanAddNode { id, weight } => Response::Planned(backend.addition_plan(&id, weight)?),
-        Command::PlanRemoveNode { ids } => Response::Planned(backend.removal_plan(&ids)?),
-        Command::Where { key, verbose } => Response::Where { placement: backend.placement(&key)?, key, verbose },
-        Command::Keys { node } => Response::Keys {
-            keys: backend.key_list(node.as_deref())?,
-            notes: if node.is_none() { not_asked(backend) } else { Vec::new() },
-        },
-        Command::Count => Response::Count { keys: backend.key_count()?, notes: not_asked(backend) },
-        Command::Nodes => Response::Nodes { nodes: backend.node_reports()?, change: backend.running_change() },
-        Command::Show => Response::Show(backend.stats_report()?),
-        Command::ShowNamed { name, is_key, verbose } => show_named(backend, name, is_key, verbose)?,
-        Command::Stats => Response::Stats(backend.stats_report()?),
-        Command::Status { seen_by } => {
-            let nodes = backend.status_reports(seen_by.as_deref())?;
-            let change = backend.running_change().filter(|_| seen_by.is_none());
-            Response::Status { nodes, seen_by, change }
+        Command::Keys { node: None } => {
+            let Scanned { found, skipped } = backend.scan()?;
+            Response::Keys { keys: found, notes: skipped_note(&skipped) }
         }
-        Command::Members { seen_by } => Response::Members(backend.members_report(seen_by.as_deref())?),
-        Command::Leader => Response::Leader(backend.leader_report()?),
-        Command::Ring { key, tokens, verbose } => {
-            let key = key.map(Key::new).transpose().map_err(Error::from)?;
-            Response::Ring { ring: backend.ring_report(), key, tokens, verbose }
+        Command::Count => {
+            let Scanned { found, skipped } = backend.key_count()?;
+            Response::Count { keys: found, notes: skipped_note(&skipped) }
         }
-        Command::Metrics => backend.metrics_report()?,
-        Command::Kill { id, power_loss } => backend.kill_node(id, power_loss)?,
-        Command::Fault(fault) => backend.inject_fault(fault)?,
-        Command::Consistency { read, write } => {
-            let old = backend.levels();
-            let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
-            backend.set_levels(levels);
-            let notes = unreachable_level(backend, levels).into_iter().collect();
-            Response::Consistency { levels, set: read.is_some() || write.is_some(), notes }
+        Command::PlanAddNode { id, weight } => Response::Planned(backend.administration()?.addition_plan(&id, weight)?),
+        Command::PlanRemoveNode { ids } => Response::Planned(backend.administration()?.removal_plan(&ids)?),
+        Command::Consistency { read, write } => set_consistency(backend, read, write)?,
+        Command::Kill { id, power_loss: false } => {
+            backend.faults()?.kill_node(&id)?;
+            Response::Killed { node: id, now: backend.time().unwrap_or_default() }
         }
+        Command::Kill { id, power_loss: true } => {
+            let report = backend.faults()?.cut_power(&id)?;
+            Response::PowerLost { report, now: backend.time().unwrap_or_default() }
+        }
+        Command::Fault(fault) => change_fault(backend, fault)?,
         Command::ClearScreen => Response::ClearScreen,
         Command::Timing { on } => Response::Timing { on },
         // Only a terminal has a history, and there the shell answers first.
         Command::History { .. } => Response::History(Vec::new()),
         Command::Help { about } => Response::Help(about),
         Command::Exit => Response::Exit,
-        command => on_simulated(backend.cluster(), command)?,
+        command => report(backend, command)?,
     })
+}
+
+/// Executes a command that only looks at the cluster.
+fn report(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
+    Ok(match command {
+        Command::Where { key, verbose } => {
+            Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
+        }
+        Command::Keys { node: Some(node) } => {
+            Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
+        }
+        Command::Nodes => {
+            Response::Nodes { nodes: backend.inspection()?.node_reports()?, change: running_change(backend) }
+        }
+        Command::Show => Response::Show(backend.inspection()?.stats_report()?),
+        Command::ShowNamed { name, is_key, verbose } => show_named(backend.inspection()?, name, is_key, verbose)?,
+        Command::Stats => Response::Stats(backend.inspection()?.stats_report()?),
+        Command::Status { seen_by: None } => {
+            let nodes = backend.inspection()?.status_reports()?;
+            Response::Status { nodes, seen_by: None, change: running_change(backend) }
+        }
+        Command::Ring { key, tokens, verbose } => {
+            let key = key.map(Key::new).transpose().map_err(Error::from)?;
+            Response::Ring { ring: backend.inspection()?.ring_report(), key, tokens, verbose }
+        }
+        Command::Status { seen_by: Some(node) } => {
+            let nodes = backend.node_views()?.status_view(&node)?;
+            Response::Status { nodes, seen_by: Some(node), change: None }
+        }
+        Command::Members { seen_by } => Response::Members(backend.node_views()?.members_report(seen_by.as_deref())?),
+        Command::Leader => Response::Leader(backend.node_views()?.leader_report()?),
+        Command::Metrics => match backend.node_views()?.metrics_report()? {
+            MetricsView::Cluster(report) => Response::Metrics(*report),
+            MetricsView::Nodes(counters) => Response::NodeCounters(counters),
+        },
+        command => simulate(backend, command)?,
+    })
+}
+
+/// Executes a command that needs a simulator.
+fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
+    let simulator = backend.simulator()?;
+    Ok(match command {
+        Command::Step { count } => {
+            Response::Stepped { events: simulator.step_events(count), now: simulator.virtual_time() }
+        }
+        Command::Clients(options) => {
+            simulator.start_workload(options)?;
+            Response::ClientsStarted { options, until: simulator.virtual_time().plus(options.duration) }
+        }
+        Command::Clock => Response::Clock { now: simulator.virtual_time(), event_hash: simulator.trace_hash() },
+        Command::Events { limit, node, kind } => {
+            Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
+        }
+        Command::Check { lists } => Response::Checked { report: simulator.check_invariants(), lists },
+        // The shell runs the following commands, which need a session or clusters of their own.
+        Command::Demo { .. } => Response::Demonstrated(Vec::new()),
+        Command::Benchmark { ops } => Response::Benchmarked { ops },
+        Command::Save { .. } => return Err(needs_session("save")),
+        Command::Query(query) => return Err(needs_session(query.spec.name)),
+        Command::Source { .. } => return Err(needs_session("source")),
+        Command::Lesson { .. } => return Err(needs_session("lesson")),
+        // The rest blocks, so only `execute` can run it.
+        _ => {
+            return Err(
+                Error::Unsupported { what: "this command", on: "a server", instead: "type it at the prompt" }.into()
+            );
+        }
+    })
+}
+
+fn needs_session(command: &'static str) -> CommandError {
+    UsageError::NotHere { command, place: "a chapter", instead: "type it at the prompt".to_owned() }.into()
+}
+
+/// Turns a fault on or off.
+fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Response, CommandError> {
+    // A backend without faults must be refused before a file of latencies is opened.
+    backend.faults()?;
+    let fault = match command {
+        FaultCommand::Heal { scope } => return Ok(Response::Healed(backend.faults()?.heal_faults(scope))),
+        FaultCommand::Resume { id } => return Ok(Response::Faulted(backend.faults()?.resume_node(&id)?)),
+        FaultCommand::KillAt { id, at, power_loss } => Fault::ScheduledKill { node: id, at, power_loss },
+        FaultCommand::Pause { id } => Fault::Pause { node: id },
+        FaultCommand::Partition { mut sides, is_one_way } => {
+            if let [side] = &sides[..] {
+                sides.push(other_nodes(backend, side)?);
+            }
+            Fault::Partition { sides, is_one_way }
+        }
+        FaultCommand::Drop { percent } => Fault::Drop { percent },
+        FaultCommand::Duplicate { percent } => Fault::Duplicate { percent },
+        FaultCommand::Latency { spec } => Fault::Latency(latency::read(&spec)?),
+        FaultCommand::Slow { id, factor } => Fault::Slow { node: id, factor },
+        FaultCommand::Skew { id, us } => Fault::Skew { node: id, us },
+        FaultCommand::Disk { id, fault } => Fault::Disk { node: id, fault },
+    };
+    Ok(Response::Faulted(backend.faults()?.inject(fault)?))
+}
+
+/// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
+fn other_nodes(backend: &mut impl Backend, side: &[String]) -> Result<Vec<String>, CommandError> {
+    let nodes = backend.inspection()?.node_reports()?;
+    let others: Vec<String> = nodes.into_iter().map(|node| node.id).filter(|node| !side.contains(node)).collect();
+    if others.is_empty() { Err(UsageError::NoOtherSide.into()) } else { Ok(others) }
+}
+
+/// Sets the default consistency levels that are given, and returns both.
+fn set_consistency(backend: &mut impl Backend, read: Option<Level>, write: Option<Level>) -> Result<Response, Error> {
+    let administration = backend.administration()?;
+    let old = administration.default_levels();
+    let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
+    administration.set_default_levels(levels);
+    let notes = unreachable_level(backend, levels).into_iter().collect();
+    Ok(Response::Consistency { levels, set: read.is_some() || write.is_some(), notes })
 }
 
 /// Returns a note if a level needs more replicas than a key has.
 fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels) -> Option<String> {
-    let replicas = backend.ring_report().tokens.first()?.replicas.len();
+    let replicas = backend.inspection().ok()?.ring_report().tokens.first()?.replicas.len();
     let requests = match [read, write].map(|level| level.need(replicas) > replicas) {
         [true, true] => "reads and writes",
         [true, false] => "reads",
@@ -220,52 +367,23 @@ fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels)
 }
 
 /// Lists the keys of the node called `name`, or else the copies of the key.
-fn show_named(
-    backend: &mut impl Backend,
-    name: Vec<u8>,
-    is_key: bool,
-    verbose: bool,
-) -> Result<Response, CommandError> {
-    let ring = backend.ring_report();
+fn show_named(cluster: &mut dyn Inspection, name: Vec<u8>, is_key: bool, verbose: bool) -> Result<Response, Error> {
+    let ring = cluster.ring_report();
     let Some(node) = ring.owners.iter().find(|owner| !is_key && owner.id.as_bytes() == name) else {
-        return Ok(Response::KeyCopies { copies: backend.replica_copies(&name)?, key: name, verbose });
+        return Ok(Response::KeyCopies { copies: cluster.replica_copies(&name)?, key: name, verbose });
     };
     let is_primary = |key: &Vec<u8>| Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id));
-    let (primaries, others) = backend.key_list(Some(&node.id))?.into_iter().partition(is_primary);
+    let (primaries, others) = cluster.keys_on(&node.id)?.into_iter().partition(is_primary);
     Ok(Response::NodeKeys { node: node.id.clone(), primaries, others })
 }
 
+fn running_change(backend: &mut impl Backend) -> Option<ChangeUnderWay> {
+    backend.inspection().ok()?.running_change()
+}
+
 /// Returns a note that names the nodes whose keys are missing from a list or a count.
-fn not_asked(backend: &mut impl Backend) -> Vec<String> {
-    down_note(&backend.nodes_not_asked(), "keys that only it holds are missing", "keys that only they hold are missing")
-}
-
-/// Executes a command that only a simulated cluster has.
-fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, CommandError> {
-    Ok(match command {
-        Command::Step { count } => Response::Stepped { events: cluster.step_traced(count), now: cluster.now() },
-        Command::Clients(options) => {
-            cluster.start_clients(options)?;
-            Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
-        }
-        Command::Clock => Response::Clock { now: cluster.now(), event_hash: cluster.event_hash() },
-        Command::Events { limit, node, kind } => {
-            Response::Events(cluster.events(limit, node.as_deref(), kind.as_deref())?)
-        }
-        Command::Check { lists } => Response::Checked { report: cluster.check(), lists },
-        // The shell runs the following commands, which need a session or clusters of their own.
-        Command::Demo { .. } => Response::Demonstrated(Vec::new()),
-        Command::Save { .. } => return Err(needs_session("save")),
-        Command::Query(query) => return Err(needs_session(query.spec.name)),
-        Command::Source { .. } => return Err(needs_session("source")),
-        Command::Lesson { .. } => return Err(needs_session("lesson")),
-        Command::Benchmark { ops } => Response::Benchmarked { ops },
-        command => unreachable!("every other command is answered above: {command:?}"),
-    })
-}
-
-fn needs_session(command: &'static str) -> CommandError {
-    UsageError::NotHere { command, place: "a chapter", instead: "type it at the prompt".to_owned() }.into()
+fn skipped_note(skipped: &[String]) -> Vec<String> {
+    down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
 }
 
 fn explained<B: Backend>(
@@ -273,33 +391,32 @@ fn explained<B: Backend>(
     key: Vec<u8>,
     put: Option<Vec<u8>>,
     verbose: bool,
-    (request, answer): FinishedRequest<B::Pending>,
+    (request, reply): FinishedRequest<B::Pending>,
 ) -> Result<Response, Error> {
-    let Some((pending, began)) = request else { return answer.map(BackendReply::done) };
-    let Some(id) = B::operation_id(&pending) else { unreachable!("only simulated operations are explained") };
-    let report = answer.map(|reply| match reply {
-        BackendReply::Operation(report) => report,
-        BackendReply::Done(response) => unreachable!("not the reply to an operation: {response:?}"),
-    });
-    let explanation = backend.cluster().explain(id, &key, began, report)?;
+    // A request that was refused at once has no course to explain.
+    let Some((pending, started)) = request else { return Err(reply.err().unwrap_or(Error::NoNodes)) };
+    let explanation = backend.simulator()?.explain_request(&pending, &key, started, reply)?;
     Ok(Response::Explained { key, put, explanation: Box::new(explanation), verbose })
 }
 
-fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    let (start, mut events) = (cluster.now(), 0_u64);
-    let until = start.plus(duration);
-    cluster.advance_with_progress(duration, |now| {
+fn advance(backend: &mut impl Backend, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
+    let simulator = backend.simulator()?;
+    let start = simulator.virtual_time();
+    let mut events = 0_u64;
+    simulator.advance_time(duration, &mut |now| {
         events += 1;
         if events.is_multiple_of(EVENTS_PER_REPORT) {
             // A broken output is reported when the response is written.
             let _ = progress(Milestone::Advanced(now.since(start), duration));
         }
     });
-    if cluster.now() < until {
-        let holds = format!(" at virtual time {}: all earlier events have run", clock(cluster.now()));
+
+    let now = simulator.virtual_time();
+    if now < start.plus(duration) {
+        let holds = format!(" at virtual time {}: all earlier events have run", clock(now));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
-    Ok(Response::Advanced { now: cluster.now(), change: cluster.change_under_way() })
+    Ok(Response::Advanced { now, change: running_change(backend) })
 }
 
 /// Rewords the error of an interrupted ring change, which continues in the background.
@@ -315,23 +432,22 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
     }
 }
 
-fn put_response(
-    backend: &mut impl Backend,
-    reply: BackendReply,
-    value: Vec<u8>,
-    options: &RequestOptions,
-) -> PutResponse {
-    PutResponse { value, report: reply.written(), ttl: options.ttl.zip(backend.time()) }
+fn put_response(backend: &mut impl Backend, reply: OpReport, value: Vec<u8>, options: &RequestOptions) -> PutResponse {
+    PutResponse { value, report: reply.into_written(), ttl: options.ttl.zip(backend.time()) }
 }
 
-/// Refuses a command that is unconfirmed or outside the limits.
-/// `mput` and `mget` are checked whole, before any key is sent.
+/// Refuses a command that is unconfirmed, outside the limits, or could only be half done.
 fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandError> {
     match command {
         Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
         &Command::AddNode { weight, .. } | &Command::PlanAddNode { weight, .. } => {
-            UsageError::check_weight(weight, backend.base_vnodes())?;
+            UsageError::check_weight(weight, backend.administration()?.base_vnodes())?;
         }
+        // Otherwise the put would take effect, and only its explanation would be refused.
+        Command::ExplainPut { .. } | Command::ExplainGet { .. } => {
+            backend.simulator()?;
+        }
+        // These two are checked whole, before any key is sent.
         Command::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_limits(key, 0, 0))?,
         Command::PutMany { pairs, .. } => {
             let max = backend.max_value();

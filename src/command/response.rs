@@ -3,7 +3,7 @@
 use super::help::HelpSubject;
 use crate::api::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation, FaultReport,
-    HealReport, LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement,
+    HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, NodeReport, PairReport, Placement,
     PowerLossReport, ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport,
     StatsReport, StatusReport, WriteReport,
 };
@@ -123,23 +123,6 @@ pub enum Response {
     Exit,
     /// Any response from nodes that run in real time. Its durations are wall-clock time.
     Live(Box<Response>),
-}
-
-/// The counters of a live node, since it was started.
-#[derive(Clone, Debug, Default)]
-pub struct NodeCounters {
-    /// The node's name.
-    pub id: String,
-    /// Operations that it coordinated.
-    pub operations: OperationCounts,
-    /// Values read from this replica's cache.
-    pub cache_hits: u64,
-    /// Values read from the log, or not found.
-    pub cache_misses: u64,
-    /// Hints that wait for unreachable replicas.
-    pub hints: u64,
-    pub tombstones: u64,
-    pub log_bytes: u64,
 }
 
 /// The response of one put.

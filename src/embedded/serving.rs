@@ -1,15 +1,15 @@
 //! The calls that `kvsim serve --fast` needs beyond the public API.
 //!
-//! Its clients are served in [`ExclusiveBatch`]es. An operator's reads and writes are traced: they may name a coordinator
-//! and a level, and report which servers answered.
+//! Its clients are served in [`ExclusiveBatch`]es. A single [`KeyRequest`] may name a coordinator and a level, and
+//! reports which servers answered.
 
 use super::KeyValueStore;
 use super::inline::{FinishedOp, RunningOp};
 use super::inner::{StoreInner, planned};
 use super::listing::{MergedScan, PAGE};
-use crate::api::Error;
 use crate::api::error::outcome::ReadOrWrite;
 use crate::api::error::{DISK_FULL, disk_hint};
+use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, RequestOptions, WriteReport};
 use crate::node::Replica;
 use crate::protocol::operation::Outcome;
 use crate::protocol::ring_change::TransferStats;
@@ -17,12 +17,12 @@ use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, RwLockReadGuard};
-use crate::types::{Entry, Key, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value, Version};
+use crate::types::{Entry, Key, KeyCounts, Levels, NodeId, Time, Token, TokenRange, Value};
 
 /// Every batch shares the stripe of this token, so a thread that owns it shuts all batches out.
 const BATCHES: Token = Token(0);
 
-/// The right to read and then write, with no traced write in between, until it is dropped.
+/// The right to read and then write, with no single request in between, until it is dropped.
 pub struct ExclusiveBatch<'a> {
     inner: &'a StoreInner,
     _writing: RwLockReadGuard<'a, ()>,
@@ -35,47 +35,6 @@ pub struct BatchWrite {
     pub value: Option<Value>,
     /// By the store's clock.
     pub expires: Option<Time>,
-}
-
-/// The options of a traced call.
-#[derive(Clone, Copy, Debug)]
-pub struct TraceOptions<'a> {
-    /// The level, instead of the store's.
-    pub level: Option<Level>,
-    /// The coordinator. It must be a server, but makes no difference: all of them reach each other.
-    pub via: Option<&'a str>,
-}
-
-/// The servers that took part in an operation.
-#[derive(Clone, Debug, Default)]
-pub struct QuorumAcks {
-    /// The key's servers, in preference order.
-    pub replicas: Vec<String>,
-    /// The number of answers needed.
-    pub needed: usize,
-    /// The servers that answered before the call returned, in order of arrival.
-    pub acks: Vec<String>,
-}
-
-/// An acknowledged write.
-#[derive(Clone, Debug)]
-pub struct TracedWrite {
-    pub quorum: QuorumAcks,
-    pub version: Version,
-    /// A newer version, which hides this one.
-    pub newer: Option<Version>,
-}
-
-/// An answered read.
-#[derive(Clone, Debug)]
-pub struct TracedRead {
-    pub quorum: QuorumAcks,
-    /// The newest entry, even if it is a tombstone or has expired.
-    pub entry: Option<Entry>,
-    /// True if a client may see its value.
-    pub is_visible: bool,
-    /// The servers that read repair brought up to date before the answer.
-    pub repaired: Vec<String>,
 }
 
 /// A store's servers and what they hold.
@@ -97,40 +56,28 @@ pub struct StoreSizes {
 }
 
 impl KeyValueStore {
-    /// Begins a batch. It is exclusive only if the caller is the only one that writes values, traced calls aside.
+    /// Begins a batch. It is exclusive only if the caller is the only one that writes values, single requests aside.
     pub(crate) fn batch(&self) -> ExclusiveBatch<'_> {
         let inner = self.inner();
         ExclusiveBatch { inner, _writing: inner.stripes.share(BATCHES) }
     }
 
-    /// Like [`set_with_ttl`](KeyValueStore::set_with_ttl). Also fails if the coordinator is unknown (E133).
-    pub(crate) fn traced_set(
-        &self,
-        key: &[u8],
-        value: &[u8],
-        ttl: Option<Time>,
-        options: TraceOptions,
-    ) -> Result<TracedWrite, Error> {
+    /// Carries out a request, and reports which servers answered. A delete writes a tombstone even if the key was not
+    /// there. The coordinator must be a server (E133), but makes no difference: all of them reach each other.
+    pub(super) fn request(&self, KeyRequest { key, action, options }: KeyRequest) -> Result<OpReport, Error> {
         let inner = self.try_inner()?;
-        let (key, value) = (Key::new(key)?, inner.check_value(value)?);
-        let _alone = inner.stripes.own_each([BATCHES, key.token()]);
-        inner.traced_put(key, inner.entry(Some(value), ttl), options)
-    }
+        let value = match action {
+            KeyAction::Get => return inner.reported_get(key, &options).map(OpReport::Read),
+            KeyAction::Put(value) => Some(inner.check_value(&value)?),
+            KeyAction::Delete => None,
+        };
 
-    /// Like [`get`](KeyValueStore::get).
-    pub(crate) fn traced_get(&self, key: &[u8], options: TraceOptions) -> Result<TracedRead, Error> {
-        let (inner, key) = (self.try_inner()?, Key::new(key)?);
-        inner.check_coordinator(options)?;
-        let level = options.level.unwrap_or(inner.read_level());
-        inner.trace_read(inner.run(&mut inner.driver.start_get(key, level)))
-    }
-
-    /// Like [`remove`](KeyValueStore::remove), but writes a tombstone even if the key was not there.
-    pub(crate) fn traced_remove(&self, key: &[u8], options: TraceOptions) -> Result<(bool, TracedWrite), Error> {
-        let (inner, key) = (self.try_inner()?, Key::new(key)?);
+        // No batch may come between the read and the write of a delete, or between its own read and a put.
         let _alone = inner.stripes.own_each([BATCHES, key.token()]);
-        let existed = self.traced_get(key.bytes(), options)?.is_visible;
-        Ok((existed, inner.traced_put(key, inner.entry(None, None), options)?))
+        let existed = value.is_none() && inner.reported_get(key.clone(), &options)?.value.is_some();
+        let ttl = if value.is_some() { options.ttl } else { None };
+        let report = inner.reported_put(key, inner.entry(value, ttl), &options)?;
+        Ok(OpReport::Written(WriteReport { existed, ..report }))
     }
 
     /// Like [`clear_data`](KeyValueStore::clear_data), but fails with E301 instead of waiting for a ring change.
@@ -249,14 +196,14 @@ impl ExclusiveBatch<'_> {
     }
 
     /// Like [`ExclusiveBatch::read`], with the servers that answered.
-    pub fn read_with_acks(&self, keys: &[Key]) -> Vec<Result<(Option<Entry>, QuorumAcks), Error>> {
-        self.inner.get_all(keys, |op| self.inner.trace_read(op).map(|read| (read.entry, read.quorum)))
+    pub fn read_with_acks(&self, keys: &[Key]) -> Vec<Result<ReadReport, Error>> {
+        self.inner.get_all(keys, |op| self.inner.read_report(op))
     }
 
     /// Like [`ExclusiveBatch::write`], with the versions and the servers that answered.
-    pub fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<(Version, QuorumAcks), Error>> {
+    pub fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<WriteReport, Error>> {
         let puts = writes.into_iter().map(|write| self.with_version(write));
-        self.inner.put_all(puts, |op| self.inner.trace_write(op).map(|write| (write.version, write.quorum)))
+        self.inner.put_all(puts, |op| self.inner.write_report(op))
     }
 
     fn with_version(&self, BatchWrite { key, value, expires }: BatchWrite) -> (Key, Entry) {
@@ -265,46 +212,65 @@ impl ExclusiveBatch<'_> {
 }
 
 impl StoreInner {
-    fn traced_put(&self, key: Key, entry: Entry, options: TraceOptions) -> Result<TracedWrite, Error> {
+    fn reported_get(&self, key: Key, options: &RequestOptions) -> Result<ReadReport, Error> {
         self.check_coordinator(options)?;
-        let level = options.level.unwrap_or(self.write_level());
-        self.trace_write(self.run(&mut self.driver.start_put(key, entry, level)))
+        let level = options.level.unwrap_or(self.read_level());
+        self.read_report(self.run(&mut self.driver.start_get(key, level)))
     }
 
-    fn trace_write(&self, op: FinishedOp) -> Result<TracedWrite, Error> {
+    fn reported_put(&self, key: Key, entry: Entry, options: &RequestOptions) -> Result<WriteReport, Error> {
+        self.check_coordinator(options)?;
+        let level = options.level.unwrap_or(self.write_level());
+        self.write_report(self.run(&mut self.driver.start_put(key, entry, level)))
+    }
+
+    fn write_report(&self, op: FinishedOp) -> Result<WriteReport, Error> {
         let op = planned(op, ReadOrWrite::Write)?;
         match op.take_outcome() {
             Ok(Outcome::Stored { version, acks, newer }) => {
-                Ok(TracedWrite { quorum: self.quorum(op, acks.as_slice()), version, newer })
+                let (replicas, needed) = self.quorum(op);
+                let acks = self.labels(acks.as_slice());
+                Ok(WriteReport { replicas, acks, needed, newer, ..WriteReport::new(op.key(), version) })
             }
             failed => Err(reword_restart(self.error(op, &failed, ReadOrWrite::Write))),
         }
     }
 
-    fn trace_read(&self, op: FinishedOp) -> Result<TracedRead, Error> {
+    fn read_report(&self, op: FinishedOp) -> Result<ReadReport, Error> {
         let op = planned(op, ReadOrWrite::Read)?;
         match op.take_outcome() {
-            Ok(Outcome::Found { entry, acks, repaired }) => Ok(TracedRead {
-                quorum: self.quorum(op, acks.as_slice()),
-                is_visible: entry.as_ref().is_some_and(|entry| self.is_visible(entry)),
-                entry,
-                repaired: self.labels(repaired.as_slice()),
-            }),
+            Ok(Outcome::Found { entry, acks, repaired }) => {
+                let (replicas, needed) = self.quorum(op);
+                Ok(ReadReport {
+                    key: op.key().bytes().to_vec(),
+                    version: entry.as_ref().map(|entry| entry.version),
+                    expires: entry.as_ref().and_then(|entry| entry.expires),
+                    value: entry.filter(|entry| self.is_visible(entry)).and_then(|entry| entry.value),
+                    replicas,
+                    acks: self.labels(acks.as_slice()),
+                    needed,
+                    repaired: self.labels(repaired.as_slice()),
+                    ..ReadReport::default()
+                })
+            }
             failed => Err(reword_restart(self.error(op, &failed, ReadOrWrite::Read))),
         }
     }
 
-    fn check_coordinator(&self, options: TraceOptions) -> Result<(), Error> {
-        options.via.map_or(Ok(()), |label| self.member(label).map(drop))
+    fn check_coordinator(&self, options: &RequestOptions) -> Result<(), Error> {
+        if let Some(label) = &options.via {
+            self.member(label)?;
+        }
+        Ok(())
     }
 
-    /// Names the servers of an operation. Names none if the ring has shrunk too far meanwhile.
-    fn quorum(&self, op: &RunningOp, acks: &[NodeId]) -> QuorumAcks {
-        let Ok(plan) = self.driver.topology().read_plan(op.key().token(), op.level()) else {
-            return Default::default();
-        };
-        let replicas = self.labels(plan.current.replicas.as_slice());
-        QuorumAcks { replicas, needed: usize::from(plan.current.need), acks: self.labels(acks) }
+    /// Returns the servers of an operation, and how many had to answer. Names none if the ring has shrunk too far
+    /// meanwhile.
+    fn quorum(&self, op: &RunningOp) -> (Vec<String>, usize) {
+        match self.driver.topology().read_plan(op.key().token(), op.level()) {
+            Ok(plan) => (self.labels(plan.current.replicas.as_slice()), plan.current.need.into()),
+            Err(_) => (Vec::new(), 0),
+        }
     }
 
     fn labels(&self, nodes: &[NodeId]) -> Vec<String> {

@@ -9,15 +9,14 @@ use super::http::{NoResponse, NodeRequest};
 use super::keys::percent_encoded;
 use super::{LiveClient, NodeAddr, undelivered};
 use crate::api::movement::MoveTracker;
-use crate::api::{Diagnostic, Error, PairReport, RepairReport, RingChangeReport};
-use crate::command::{Backend, Response};
+use crate::api::{AdminResult, Backend, Diagnostic, Error, PairReport, RepairReport, RingChangeReport};
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::Time;
 
 impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
-    pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<Response, Error> {
+    pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
         labels.iter().try_for_each(|label| self.select(Some(label)).map(drop))?;
         if labels.len() != 1
@@ -40,27 +39,27 @@ impl LiveClient {
         let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
         let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
         let Some((tracker, stored)) = tracker.zip(stored) else {
-            return Ok(Response::Removed { nodes: labels, pairs, notes, took });
+            return Ok(AdminResult::HandedOver { nodes: labels, pairs, notes, took });
         };
         let mut report =
             RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
         report.notes.extend(notes);
-        Ok(Response::NodeRemoved(report))
+        Ok(AdminResult::Removed(report))
     }
 
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
-    pub(super) fn repair(&mut self) -> Result<Response, Error> {
+    pub(super) fn repair(&mut self) -> Result<AdminResult, Error> {
         let (started, result) = (self.http.now(), self.post_to_any("/repair", None)?);
         let [digests, tombstones, dropped] = ["digests", "tombstones", "dropped"].map(|name| number(&result, name));
         let left_out = strings(&result, "left_out");
         let (compared, took) =
             (RepairStats { groups: 0, digests, tombstones, dropped }, self.http.now().since(started));
-        Ok(Response::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
+        Ok(AdminResult::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
     }
 
     /// Deletes every key. The peers of a static ring are cleared one by one.
-    pub(super) fn clear(&mut self) -> Result<Response, Error> {
-        let cleared = Response::Cleared(self.key_count()?);
+    pub(super) fn clear(&mut self) -> Result<AdminResult, Error> {
+        let cleared = AdminResult::Cleared(self.key_count()?.found);
         if !self.flags.is_static {
             return self.post_to_any("/clear", None).map(|_| cleared);
         }

@@ -7,85 +7,104 @@ use serde_json::Value as Json;
 
 use super::routing_table::cluster_of;
 use super::{LiveClient, NodeAddr};
+use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, ChangeUnderWay, Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason,
-    NodeReport, NodeStatus, OpReport, OperationCounts, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport,
+    AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
+    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeStatus,
+    NodeViews, OpReport, OperationCounts, Placement, ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
     StoredKeys, VoterReport,
 };
-use crate::command::backend::{Backend, BackendReply, BackendRequest};
-use crate::command::response::NodeCounters;
-use crate::command::{CommandError, Response};
 use crate::storage::directory::node_uid;
-use crate::types::{Epoch, Key, Levels, MAX_VALUE_CAP, NodeId, Time};
+use crate::types::{Epoch, Key, Levels, NodeId};
 
 impl Backend for LiveClient {
-    type Pending = Option<Result<BackendReply, Error>>;
+    type Pending = Option<OpReport>;
+    type Job = Option<AdminResult>;
 
-    fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error> {
-        let written = |report| BackendReply::Operation(OpReport::Written(report));
-        Ok(Some(match request {
-            BackendRequest::Get(key, options) => {
-                self.get(key, options).map(OpReport::Read).map(BackendReply::Operation)
-            }
-            BackendRequest::Put(key, value, options) => self.write(key, Some(value), options).map(written),
-            BackendRequest::Delete(key, options) => self.write(key, None, options).map(written),
-            BackendRequest::Admin(command) => self.administer(command).map(BackendReply::Done),
+    fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
+        Ok(Some(match action {
+            KeyAction::Get => OpReport::Read(self.get(key.bytes(), &options)?),
+            KeyAction::Put(value) => OpReport::Written(self.write(key.bytes(), Some(&value), &options)?),
+            KeyAction::Delete => OpReport::Written(self.write(key.bytes(), None, &options)?),
         }))
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>> {
-        pending.take()
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
+        pending.take().map(Ok)
+    }
+
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        let found = self.list(None)?.visible();
+        Ok(Scanned { found, skipped: self.unlisted.clone() })
     }
 
     fn must_stop(&mut self) -> bool {
         self.http.is_interrupted()
     }
 
-    /// Returns `None`, since each node has its own clock.
-    fn time(&mut self) -> Option<Time> {
-        None
+    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+        Ok(self)
     }
 
-    /// Returns the highest limit that a node can have. Each node checks its own.
-    fn max_value(&mut self) -> usize {
-        MAX_VALUE_CAP
+    fn inspection(&mut self) -> Result<&mut dyn Inspection, Error> {
+        Ok(self)
+    }
+
+    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
+        Ok(self)
+    }
+}
+
+impl Administration<Option<AdminResult>> for LiveClient {
+    fn start_job(&mut self, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
+        Ok(Some(match command {
+            AdminCommand::RemoveNodes { labels, force } => {
+                self.check_is_cluster("removenode")?;
+                self.remove(labels, force)?
+            }
+            AdminCommand::Repair => {
+                self.check_is_cluster("repair")?;
+                self.repair()?
+            }
+            AdminCommand::ClearData => self.clear()?,
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => return Err(unsupported("starting a node")),
+        }))
+    }
+
+    fn poll_job(&mut self, job: &mut Option<AdminResult>) -> Option<Result<AdminResult, Error>> {
+        job.take().map(Ok)
     }
 
     fn base_vnodes(&mut self) -> u16 {
         self.config.vnodes
     }
 
-    fn levels(&mut self) -> Levels {
+    fn default_levels(&mut self) -> Levels {
         self.config.levels
     }
 
-    fn set_levels(&mut self, levels: Levels) {
+    fn set_default_levels(&mut self, levels: Levels) {
         self.config.levels = levels;
     }
+}
 
-    fn key_list(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        Ok(self.list(node)?.visible())
-    }
-
-    fn key_count(&mut self) -> Result<u64, Error> {
-        Ok(self.key_list(None)?.len() as u64)
-    }
-
-    fn nodes_not_asked(&mut self) -> Vec<String> {
-        self.unlisted.clone()
+/// A running ring change is not reported by itself: `status` mentions it in a note.
+impl Inspection for LiveClient {
+    fn ring_report(&mut self) -> RingReport {
+        RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
         Ok(self.routing.locate(&Key::new(key)?))
     }
 
-    fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
+    fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
-        Err(CommandError::NotLive { command: "show KEY", of: "live nodes", instead })
+        Err(Error::Unsupported { what: "show KEY", on: "live nodes", instead })
     }
 
-    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
-        Ok(self.all_pages("/status")?.iter().map(|(node, status)| self.node_report(node, status.as_ref())).collect())
+    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(self.list(Some(node))?.visible())
     }
 
     /// Lists all keys, so it takes O(keys).
@@ -104,10 +123,11 @@ impl Backend for LiveClient {
         Ok(StatsReport::of(nodes, &stored, &self.routing.ring, all))
     }
 
-    fn status_reports(&mut self, seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
-        if let Some(label) = seen_by {
-            return self.status_seen_by(label);
-        }
+    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
+        Ok(self.all_pages("/status")?.iter().map(|(node, status)| self.node_report(node, status.as_ref())).collect())
+    }
+
+    fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
         let (pages, ring) = (self.all_pages("/status")?, self.ring_report());
         self.notes.extend(self.routing.change.iter().map(|stage| format!("a ring change is in progress: {stage}")));
         let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
@@ -119,21 +139,32 @@ impl Backend for LiveClient {
         });
         Ok(reports.collect())
     }
+}
 
-    fn ring_report(&mut self) -> RingReport {
-        RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
-    }
-
-    /// Returns `None`: `status` mentions a running change in a note instead.
-    fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        None
-    }
-
-    fn metrics_report(&mut self) -> Result<Response, Error> {
-        self.counters().map(Response::NodeCounters)
+impl NodeViews for LiveClient {
+    fn status_view(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
+        let (node, ring) = (self.select(Some(label))?, self.ring_report());
+        let [Some(view), Some(status)] = ["/members", "/status"].map(|path| self.pages(&node, path).pop()?.1) else {
+            return Err(Error::NodeDown { label: label.to_owned() });
+        };
+        let report = |member: &Json| {
+            let (id, label) = (u32::try_from(member["number"].as_u64()?).ok()?, member["node"].as_str()?);
+            let host_id = node_uid(cluster_of(&status).unwrap_or_default(), label, NodeId(id));
+            let vitality = match member_state(member) {
+                "up" => NodeStatus::Up,
+                "suspect" => NodeStatus::Unknown,
+                _ => NodeStatus::Down,
+            };
+            let node = self.bare_report(label, if member["in_ring"] == true { "up" } else { "joining" });
+            Some(StatusReport { vitality, ..StatusReport::of(host_id, node, &ring) })
+        };
+        let mut reports: Vec<StatusReport> = items(&view, "members").filter_map(report).collect();
+        reports.sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(reports)
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+        self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;
         let (mut members, mut leaders, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         for ((node, view), (_, status)) in self.pages(&nodes, "/members").into_iter().zip(self.pages(&nodes, "/status"))
@@ -161,6 +192,7 @@ impl Backend for LiveClient {
 
     /// Reports the leader of the newest term that any node knows a leader of.
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
+        self.check_is_cluster("leader")?;
         let pages = self.all_pages("/status")?;
         let views: Vec<_> =
             pages.iter().filter_map(|(node, status)| Some(leader_view(node, status.as_ref()?))).collect();
@@ -178,18 +210,20 @@ impl Backend for LiveClient {
         let (epoch, known_to) = (self.routing.epoch, agreeing.into_iter().map(|view| view.node).collect());
         Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })
     }
+
+    fn metrics_report(&mut self) -> Result<MetricsView, Error> {
+        self.counters().map(MetricsView::Nodes)
+    }
 }
 
 impl LiveClient {
-    fn administer(&mut self, command: AdminCommand) -> Result<Response, Error> {
-        match command {
-            AdminCommand::RemoveNodes { labels, force } => self.remove(labels, force),
-            AdminCommand::Repair => self.repair(),
-            AdminCommand::ClearData => self.clear(),
-            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
-                unreachable!("processes are started by hand")
-            }
+    /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
+    fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
+        if self.flags.is_static {
+            let instead = "start the nodes with --join, and the client without --static";
+            return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });
         }
+        Ok(())
     }
 
     /// Lists the keys of the nodes that answer, and counts their copies. Takes O(keys).
@@ -237,28 +271,6 @@ impl LiveClient {
             });
         }
         Ok(all)
-    }
-
-    /// Returns the members as one node sees them through gossip.
-    fn status_seen_by(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let (node, ring) = (self.select(Some(label))?, self.ring_report());
-        let [Some(view), Some(status)] = ["/members", "/status"].map(|path| self.pages(&node, path).pop()?.1) else {
-            return Err(Error::NodeDown { label: label.to_owned() });
-        };
-        let report = |member: &Json| {
-            let (id, label) = (u32::try_from(member["number"].as_u64()?).ok()?, member["node"].as_str()?);
-            let host_id = node_uid(cluster_of(&status).unwrap_or_default(), label, NodeId(id));
-            let vitality = match member_state(member) {
-                "up" => NodeStatus::Up,
-                "suspect" => NodeStatus::Unknown,
-                _ => NodeStatus::Down,
-            };
-            let node = self.bare_report(label, if member["in_ring"] == true { "up" } else { "joining" });
-            Some(StatusReport { vitality, ..StatusReport::of(host_id, node, &ring) })
-        };
-        let mut reports: Vec<StatusReport> = items(&view, "members").filter_map(report).collect();
-        reports.sort_by(|one, other| one.id.cmp(&other.id));
-        Ok(reports)
     }
 }
 

@@ -8,8 +8,7 @@ use std::thread;
 use serde_json::json;
 
 use super::*;
-use crate::api::RequestOptions;
-use crate::command::Backend;
+use crate::api::{Backend, Inspection, RequestOptions};
 use crate::types::{Key, Level};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
@@ -97,7 +96,7 @@ fn client(peers: &[&str], is_static: bool) -> LiveClient {
 
 fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
     let peers = peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
-    let config = ClusterConfig { vnodes: 64, timeout: Time(400_000), ..ClusterConfig::default() };
+    let config = ClusterSettings { vnodes: 64, timeout: Time(400_000), ..ClusterSettings::default() };
     LiveClient::connect(ClientFlags { peers, is_static, commands: None }, config).map(|(client, _)| client)
 }
 
@@ -288,9 +287,9 @@ fn key_list_merges_pages_by_newest_version() {
         Box::new(move |request, _| pages(request).or_else(|| Some((200, String::new(), newer.clone())))),
     );
     let mut client = client(&[&a.address, &b.address], false);
-    assert_eq!(client.key_list(None).unwrap(), [b"kept".to_vec(), b"\xff\xff".to_vec()]);
-    assert_eq!(client.key_list(Some("a")).unwrap().len(), 3);
-    assert_eq!(client.key_list(Some("c")).unwrap_err().code(), "KV-E133");
+    assert_eq!(client.scan().unwrap().found, [b"kept".to_vec(), b"\xff\xff".to_vec()]);
+    assert_eq!(client.keys_on("a").unwrap().len(), 3);
+    assert_eq!(client.keys_on("c").unwrap_err().code(), "KV-E133");
 }
 
 #[test]
@@ -315,10 +314,9 @@ fn ctrl_c_interrupts_pending_request() {
         }
         interrupt.store(true, std::sync::atomic::Ordering::Relaxed);
     });
-    let command = || Command::Put { key: b"k".to_vec(), value: b"v".to_vec(), options: RequestOptions::default() };
-    let error = client.execute("put", command(), &mut |_| Ok(())).unwrap_err();
-    assert_eq!(error.to_string(), "put stopped: the command may or may not take effect");
+    let mut put = || client.write(b"k", Some(b"v"), &RequestOptions::default()).unwrap_err();
+    assert!(put().is_indeterminate());
     // What begins after that is not sent.
-    client.execute("put", command(), &mut |_| Ok(())).unwrap_err();
+    assert!(!put().is_indeterminate());
     assert_eq!(fake.asked("PUT").len(), 1);
 }

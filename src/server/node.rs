@@ -40,7 +40,7 @@ pub use self::error::NodeError;
 use self::event_loop::{NodeExit, NodeLoop};
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
-use crate::cluster::ClusterConfig;
+use crate::api::ClusterSettings;
 use crate::types::check_label;
 
 /// The flags of `kvsim node` itself.
@@ -84,7 +84,7 @@ pub struct NodeSettings {
     /// `--vnodes`, if it was given. The data directory must agree with it.
     pub vnodes: Option<u16>,
     /// The settings of its log, its cache and its operations, and of the ring if it starts a new cluster.
-    pub config: ClusterConfig,
+    pub config: ClusterSettings,
     /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
     pub is_alone: bool,
     /// Prints a line for the user.

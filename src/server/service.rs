@@ -4,24 +4,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::Error;
 use crate::api::recording::Recording;
+use crate::api::{KeyRequest, OpReport};
 use crate::remote::Identity;
 pub use crate::storage::store::KeyListing;
-use crate::types::{Key, Level, Time, Value, Version};
+use crate::types::{Key, Time};
 
 /// The requests of clients and operators. A service is cheap to clone, may be called from any task, and answers each call by its
 /// deadline.
 pub trait Service: Clone + Send + Sync + 'static {
-    /// Reads the newest value of `key`.
-    fn get(&self, key: Key, options: CallOptions) -> impl Future<Output = Result<ServiceRead, Error>> + Send;
-
-    /// Stores a value, which expires after `ttl` if that is given. `None` deletes the key, even if it is absent.
-    fn write(
+    /// Carries out a get, a put or a delete. Without a `timeout`, the server's own counts.
+    fn request(
         &self,
-        key: Key,
-        value: Option<Value>,
-        ttl: Option<Time>,
-        options: CallOptions,
-    ) -> impl Future<Output = Result<ServiceWrite, Error>> + Send;
+        request: KeyRequest,
+        timeout: Option<Time>,
+    ) -> impl Future<Output = Result<OpReport, Error>> + Send;
 
     /// Returns a view of the node and the cluster.
     fn view(&self, view: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
@@ -54,52 +50,8 @@ pub trait PeerService: Service {
     fn admit(&self, joiner: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }
 
-/// The value of a key, if it has one, and the replicas that answered.
-pub type ServiceRead = (Option<FoundValue>, QuorumInfo);
-/// The result of a write, and the replicas that acknowledged it.
-pub type ServiceWrite = (WriteResult, QuorumInfo);
 /// Keys in (token, key) order, and true if more follow.
 pub type ListedKeys = (Vec<KeyListing>, bool);
-
-/// The options of one operation. Those that are `None` are as the node was started.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CallOptions {
-    /// The consistency level.
-    pub level: Option<Level>,
-    /// The time limit.
-    pub timeout: Option<Time>,
-}
-
-/// A value that was read.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FoundValue {
-    /// The value.
-    pub value: Value,
-    /// Its version.
-    pub version: Version,
-    /// The time at which it expires.
-    pub expires: Option<Time>,
-}
-
-/// The result of a write.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WriteResult {
-    /// The version of the value, or of the tombstone.
-    pub version: Version,
-    /// True if a delete found a value.
-    pub existed: bool,
-}
-
-/// The replicas that took part in an operation.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct QuorumInfo {
-    /// The replicas of the key, in preference order.
-    pub replicas: Vec<String>,
-    /// The replicas that answered before the client got its response, in order of arrival.
-    pub acks: Vec<String>,
-    /// The number of answers needed.
-    pub needed: u8,
-}
 
 /// A change that an operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -9,11 +9,12 @@ use super::prompt::LineEditor;
 use super::save::{self, SaveTarget};
 use super::script::{Script, file_error};
 use super::simulated::SimSession;
-use super::{CtrlC, Printer, SessionStatus, ShellError, open, sandbox};
+use super::{CtrlC, Printer, SessionStatus, ShellError, live, open, sandbox};
+use crate::api::Backend;
 use crate::command::render::timespan;
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Backend, Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
+use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::remote::LiveClient;
 use crate::tools::calculators;
 use crate::types::Key;
@@ -354,7 +355,7 @@ impl Session {
             (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) => {
                 let count = match subject {
                     Subject::Simulated(simulated) => simulated.cluster.count(),
-                    Subject::Live(client) => client.key_count()?,
+                    Subject::Live(client) => client.key_count()?.found,
                 };
                 if !editor.confirm(&format!("Delete every key ({count}) on every node? [y/N] ")) {
                     output.notice("nothing was changed");
@@ -368,8 +369,7 @@ impl Session {
             Subject::Simulated(simulated) => simulated,
             Subject::Live(client) => {
                 let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
-                return client
-                    .execute(parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
+                return live::execute(client, parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
                     .map(Some);
             }
         };

@@ -3,14 +3,14 @@
 use kvsim::api::latency::Latency;
 use kvsim::api::{
     ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeReport, NodeStatus, OperationCounts,
-    PairReport, Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport, StatusReport,
-    VoterReport, WriteReport,
+    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport, NodeStatus,
+    OperationCounts, PairReport, Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport,
+    StatusReport, VoterReport, WriteReport,
 };
 use kvsim::internals::command::Response;
 use kvsim::internals::command::help::HelpSubject;
 use kvsim::internals::command::render::{TextStyle, json, text};
-use kvsim::internals::command::response::{KeyResult, LoadProgress, NodeCounters, PutResponse};
+use kvsim::internals::command::response::{KeyResult, LoadProgress, PutResponse};
 use kvsim::internals::protocol::ring_change::RepairStats;
 use kvsim::internals::types::{Epoch, Level, Levels, NodeId, Time, Version};
 

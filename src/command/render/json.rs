@@ -11,15 +11,15 @@ use serde_json::{Map, Value, json};
 use super::{TimeBase, findings};
 use crate::api::{
     CheckReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport, LeaderReport, LostWrite,
-    MemberViewReport, MessageEnd, MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport,
-    RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteReport,
-    WriteSummary,
+    MemberViewReport, MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, Placement, PlannedTraffic,
+    ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage,
+    WriteReport, WriteSummary,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{SPECS, Spec};
 use crate::command::help::HelpSubject;
-use crate::command::response::{KeyResult, NodeCounters, Response};
+use crate::command::response::{KeyResult, Response};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels};
 

@@ -3,11 +3,10 @@
 use super::numbers::{precise_clock, share};
 use super::{TextWriter, bytes, clock, counted, grouped, timespan};
 use crate::api::{
-    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ReadReport, Stall,
-    WriteSummary,
+    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, ReadReport,
+    Stall, WriteSummary,
 };
 use crate::command::escape;
-use crate::command::response::NodeCounters;
 use crate::protocol::hints::{HintCounts, HintOutcome};
 use crate::types::Time;
 

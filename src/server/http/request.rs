@@ -12,10 +12,9 @@ use http_body_util::BodyExt as _;
 use super::counters::HostileKind;
 use super::error::HttpError;
 use super::head;
-use crate::api::Error;
+use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
-use crate::server::service::CallOptions;
 use crate::types::{Key, Time};
 
 /// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
@@ -65,8 +64,8 @@ pub fn label(part: &str) -> Result<String, HttpError> {
 /// The parameters of a query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Parameters {
-    pub options: CallOptions,
-    pub ttl: Option<Time>,
+    pub options: RequestOptions,
+    pub timeout: Option<Time>,
     pub force: bool,
     pub after: Option<Key>,
     pub limit: Option<usize>,
@@ -103,8 +102,8 @@ impl Parameters {
         let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
         match name {
             "consistency" => self.options.level = Some(grammar::level(text).ok_or_else(|| not(ArgKind::Level.name()))?),
-            "timeout" => self.options.timeout = Some(timeout.ok_or_else(|| not(TIMEOUTS))?),
-            "ttl" => self.ttl = Some(duration.ok_or_else(|| not(ArgKind::Lifetime.name()))?),
+            "timeout" => self.timeout = Some(timeout.ok_or_else(|| not(TIMEOUTS))?),
+            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| not(ArgKind::Lifetime.name()))?),
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
             "limit" => self.limit = Some(limit.ok_or_else(|| not("a number from 1 to 10000"))?),
             _ => self.force = text.parse().map_err(|_| not("true or false"))?,

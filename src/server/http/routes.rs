@@ -15,12 +15,12 @@ use super::counters::HttpCounters;
 use super::error::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::{Diagnostic, Error, ErrorCode};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
-use crate::server::service::{AdminChange, KeyListing, PeerService, QuorumInfo, Service, StatusView};
+use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
 use crate::types::{LimitError, Value, Version};
 
 /// The state that all handlers share.
@@ -74,18 +74,19 @@ pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
 async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
     let key = request::key(&uri)?;
-    let (read, quorum) = app.service.get(key.clone(), query.options).await?;
-    let quorum = quorum_headers(&quorum);
-    let Some(read) = read else {
+    let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
+    let read = app.service.request(request, query.timeout).await?.into_read();
+    let quorum = quorum_headers(&read.replicas, &read.acks, read.needed);
+    let Some((value, version)) = read.value.zip(read.version) else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
         return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what))).into_response());
     };
-    let etag = etag(read.version);
+    let etag = etag(version);
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
     // Bytes are sent as application/octet-stream.
-    Ok((quorum, [(ETAG, etag)], Bytes::from_owner(read.value)).into_response())
+    Ok((quorum, [(ETAG, etag)], Bytes::from_owner(value)).into_response())
 }
 
 async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
@@ -94,14 +95,16 @@ async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response
     let max = app.limits.max_value;
     let too_large = |len| Error::Limit(LimitError::Value { len, max }).into();
     let value = request::limited_body(body, max, app.limits.body, too_large).await?;
-    let (written, quorum) = app.service.write(key, Some(Value::from(value)), query.ttl, query.options).await?;
-    Ok(acknowledged(json!({}), written.version, &quorum))
+    let request = KeyRequest { key, action: KeyAction::Put(Value::from(value)), options: query.options };
+    let written = app.service.request(request, query.timeout).await?.into_written();
+    Ok(acknowledged(json!({}), &written))
 }
 
 async fn delete_key<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
-    let (deleted, quorum) = app.service.write(request::key(&uri)?, None, None, query.options).await?;
-    Ok(acknowledged(json!({ "existed": deleted.existed }), deleted.version, &quorum))
+    let request = KeyRequest { key: request::key(&uri)?, action: KeyAction::Delete, options: query.options };
+    let deleted = app.service.request(request, query.timeout).await?.into_written();
+    Ok(acknowledged(json!({ "existed": deleted.existed }), &deleted))
 }
 
 async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
@@ -220,17 +223,16 @@ fn etag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(mut fields: serde_json::Value, version: Version, quorum: &QuorumInfo) -> Response {
-    fields["version"] = version.to_string().into();
+fn acknowledged(mut fields: serde_json::Value, write: &WriteReport) -> Response {
+    fields["version"] = write.version.to_string().into();
+    let quorum = quorum_headers(&write.replicas, &write.acks, write.needed);
     let body = json::line(&fields);
-    (quorum_headers(quorum), [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body)
-        .into_response()
+    (quorum, [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(write.version))], body).into_response()
 }
 
-/// Returns the headers that name the replicas that answered.
-fn quorum_headers(quorum: &QuorumInfo) -> HeaderMap {
-    let fields =
-        [(REPLICAS, quorum.replicas.join(",")), (ACKS, quorum.acks.join(",")), (NEEDED, quorum.needed.to_string())];
+/// Returns the headers that name the replicas of a key, those that answered, and how many had to.
+fn quorum_headers(replicas: &[String], acks: &[String], needed: usize) -> HeaderMap {
+    let fields = [(REPLICAS, replicas.join(",")), (ACKS, acks.join(",")), (NEEDED, needed.to_string())];
     // Node names consist of letters, digits, '.', '_' and '-'.
     let field = |(name, value): (HeaderName, String)| Some((name, HeaderValue::try_from(value).ok()?));
     fields.into_iter().filter_map(field).collect()

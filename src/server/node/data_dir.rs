@@ -220,7 +220,7 @@ const CHANGE_TIMEOUT: Time = Time(5_000_000);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::ClusterConfig;
+    use crate::api::ClusterSettings;
     use crate::protocol::message::Request;
     use crate::server::node::NodeFlags;
 
@@ -229,7 +229,7 @@ mod tests {
         let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
         let start = |is_alone| {
             let (flags, data_dir) = (NodeFlags { port: 1, id: None, join: None }, Some(directory.path().into()));
-            let (config, print) = (ClusterConfig::default(), |_: &str| {});
+            let (config, print) = (ClusterSettings::default(), |_: &str| {});
             let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
             let dir = NodeDir::open(&settings, None).unwrap();
             dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::SECOND)).unwrap()

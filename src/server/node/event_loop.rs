@@ -16,7 +16,7 @@ use super::address_book::AddressBook;
 use super::changes::PendingChanges;
 use super::data_dir::NodeDir;
 use super::handle::NodeHandle;
-use super::operations::{KeyRequest, PendingOperations};
+use super::operations::{PendingOperations, QueuedRequest};
 use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
 use crate::api::Error;
 use crate::api::error::outcome::NodeFacts;
@@ -36,7 +36,7 @@ pub enum NodeInput {
     /// Messages of other nodes.
     Frames(Vec<Frame>, OwnedSemaphorePermit),
     /// A client's request.
-    Request(KeyRequest, OwnedSemaphorePermit),
+    Request(QueuedRequest, OwnedSemaphorePermit),
     /// A rare task, such as a status page or an RPC.
     Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
 }

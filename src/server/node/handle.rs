@@ -7,18 +7,15 @@ use tokio::sync::oneshot;
 
 use super::changes::{RpcReply, no_leader};
 use super::event_loop::{NodeInput, NodeLoop};
-use super::operations::{KeyOutcome, KeyRequest};
+use super::operations::QueuedRequest;
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
-use crate::api::Error;
 use crate::api::recording::Recording;
-use crate::node::ClientOp;
+use crate::api::{Error, KeyAction, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
-use crate::server::service::{
-    AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
-};
-use crate::types::{Key, Time, TokenRange, Value};
+use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
+use crate::types::{Key, Time, TokenRange};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
@@ -48,21 +45,6 @@ impl NodeHandle {
         self.run(|node, reply| drop(reply.send(read(node)))).await
     }
 
-    async fn request(&self, key: Key, op: ClientOp, options: CallOptions) -> KeyOutcome {
-        let is_read = matches!(op, ClientOp::Get);
-        let value_bytes = if let ClientOp::Put { value: Some(value), .. } = &op { value.len() } else { 0 };
-        let permit = self.budget.reserve(key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
-        let (reply, outcome) = oneshot::channel();
-        self.inputs
-            .try_send(NodeInput::Request(KeyRequest { key, op, options, reply }, permit))
-            .map_err(|_| OVERLOADED)?;
-        // Only a node that has crashed does not answer. Then the outcome is unknown.
-        outcome.await.map_err(|_| match is_read {
-            true => Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
-            false => Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
-        })?
-    }
-
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
     async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
         let (request, failed) = (rpc.request.clone(), |why: &str| no_leader(why, TRY_AGAIN));
@@ -81,20 +63,19 @@ impl NodeHandle {
 }
 
 impl Service for NodeHandle {
-    async fn get(&self, key: Key, options: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
-        self.request(key, ClientOp::Get, options).await.map(|(found, _, quorum)| (found, quorum))
-    }
-
-    async fn write(
-        &self,
-        key: Key,
-        value: Option<Value>,
-        ttl: Option<Time>,
-        options: CallOptions,
-    ) -> Result<(WriteResult, QuorumInfo), Error> {
-        let op = if value.is_some() { ClientOp::Put { value, expires: ttl } } else { ClientOp::Delete };
-        let (_, written, quorum) = self.request(key, op, options).await?;
-        Ok((written.ok_or(OVERLOADED)?, quorum))
+    async fn request(&self, request: KeyRequest, timeout: Option<Time>) -> Result<OpReport, Error> {
+        let is_read = matches!(request.action, KeyAction::Get);
+        let value_bytes = if let KeyAction::Put(value) = &request.action { value.len() } else { 0 };
+        let permit = self.budget.reserve(request.key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
+        let (reply, outcome) = oneshot::channel();
+        let queued = QueuedRequest { request, timeout, reply };
+        self.inputs.try_send(NodeInput::Request(queued, permit)).map_err(|_| OVERLOADED)?;
+        match outcome.await {
+            Ok(result) => result,
+            // Only a node that has crashed does not answer. Then the outcome is unknown.
+            Err(_) if is_read => Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
+            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
+        }
     }
 
     async fn view(&self, view: StatusView) -> Result<Json, Error> {
@@ -131,7 +112,9 @@ impl PeerService for NodeHandle {
     async fn receive_frames(&self, bytes: Vec<u8>) -> bool {
         let Ok(frames) = Frames::new(&bytes).collect() else { return false };
         // Frames are lost while the queue is full or after the node has ended, as any message may be.
-        let _ = self.budget.reserve(bytes.len()).map(|permit| self.inputs.try_send(NodeInput::Frames(frames, permit)));
+        if let Some(permit) = self.budget.reserve(bytes.len()) {
+            let _ = self.inputs.try_send(NodeInput::Frames(frames, permit));
+        }
         true
     }
 

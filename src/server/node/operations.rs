@@ -6,31 +6,27 @@ use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
 use super::event_loop::NodeLoop;
-use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
-use crate::cluster::ClusterConfig;
-use crate::node::{ClientAnswer, ClientOp, ClientRequest, NodeOutage};
+use crate::api::{ClusterSettings, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
+use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
-use crate::server::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
-use crate::types::{Entry, Key, NodeId, Time};
+use crate::types::{NodeId, Time};
 
-/// A client's get, put or delete.
-pub struct KeyRequest {
-    pub key: Key,
-    /// In a put, `expires` is the time to live. The event loop adds its clock.
-    pub op: ClientOp,
-    pub options: CallOptions,
-    pub reply: oneshot::Sender<KeyOutcome>,
+/// A client's request, on its way to the event loop.
+pub struct QueuedRequest {
+    pub request: KeyRequest,
+    /// The timeout, if the client has given one.
+    pub timeout: Option<Time>,
+    pub reply: ReplySender,
 }
 
-/// The result of a [`KeyRequest`]: the value that a get has found, or the result of a write.
-pub type KeyOutcome = Result<(Option<FoundValue>, Option<WriteResult>, QuorumInfo), Error>;
+type ReplySender = oneshot::Sender<Result<OpReport, Error>>;
 
 /// The operations that this node coordinates, and the numbers of those that have ended.
 #[derive(Default)]
 pub struct PendingOperations {
-    waiting: BTreeMap<OperationId, oneshot::Sender<KeyOutcome>>,
+    waiting: BTreeMap<OperationId, ReplySender>,
     next: u64,
     pub ok: u64,
     pub failed: u64,
@@ -38,7 +34,7 @@ pub struct PendingOperations {
 }
 
 impl NodeLoop {
-    pub fn on_request(&mut self, KeyRequest { key, mut op, options, reply }: KeyRequest) {
+    pub fn on_request(&mut self, QueuedRequest { request, timeout, reply }: QueuedRequest) {
         let refusal = match self.operations.waiting.len() {
             _ if self.is_stopping => Some(Error::NotServing { why: "it is shutting down" }),
             _ if !self.is_member => Some(self.node.outage().unwrap_or(NodeOutage::Joining).into()),
@@ -47,26 +43,23 @@ impl NodeLoop {
         if let Some(error) = refusal {
             return drop(reply.send(Err(error)));
         }
-        let (now, operation) = (self.now(), OperationId(self.operations.next));
-        let ClusterConfig { levels, timeout, .. } = self.dir.settings.config;
-        let level = options.level.unwrap_or(if matches!(op, ClientOp::Get) { levels.read } else { levels.write });
-        let deadline = now.monotonic.plus(options.timeout.unwrap_or(timeout));
-        if let ClientOp::Put { expires: Some(ttl), .. } = &mut op {
-            *ttl = now.shared.plus(*ttl);
-        }
+
+        let KeyRequest { key, action, options } = request;
+        let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
+        let level = options.level.unwrap_or(if matches!(action, KeyAction::Get) { levels.read } else { levels.write });
+        let now = self.now();
+        let deadline = now.monotonic.plus(timeout.unwrap_or(default_timeout));
+        let op = action.into_op(options.ttl.map(|ttl| now.shared.plus(ttl)));
+
+        let operation = OperationId(self.operations.next);
         self.operations.next += 1;
         self.operations.waiting.insert(operation, reply);
         self.node.request(&now, operation, ClientRequest { key, op, level, deadline });
     }
 
-    pub fn on_answer(&mut self, ClientAnswer { operation, outcome, planned, existed, is_write, .. }: ClientAnswer) {
-        let Some(reply) = self.operations.waiting.remove(&operation) else { return };
-        let (now, kind) = (self.now().wall, if is_write { ReadOrWrite::Write } else { ReadOrWrite::Read });
-        let result = match outcome {
-            Ok(Outcome::Stored { version, acks, .. }) => Ok((None, Some(WriteResult { version, existed }), acks)),
-            Ok(Outcome::Found { entry, acks, .. }) => Ok((entry.and_then(|entry| visible(entry, now)), None, acks)),
-            _ => Err(outcome::error(&outcome, kind, self.me(), self)),
-        };
+    pub fn on_answer(&mut self, answer: ClientAnswer) {
+        let Some(reply) = self.operations.waiting.remove(&answer.operation) else { return };
+        let result = self.reply_to(answer);
         match result {
             Ok(_) => self.operations.ok += 1,
             Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
@@ -74,17 +67,47 @@ impl NodeLoop {
             }
             Err(_) => self.operations.failed += 1,
         }
-        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
-        let _ = reply.send(result.map(|(found, written, acks)| {
-            let (replicas, acks) = (names(planned.replicas.as_slice()), names(acks.as_slice()));
-            (found, written, QuorumInfo { replicas, acks, needed: planned.needed })
-        }));
+        // The client may have gone.
+        let _ = reply.send(result);
     }
-}
 
-/// Returns the entry's value, unless it is a tombstone or has expired.
-fn visible(Entry { value, version, expires }: Entry, now: Time) -> Option<FoundValue> {
-    Some(FoundValue { value: value.filter(|_| expires.is_none_or(|expires| now < expires))?, version, expires })
+    fn reply_to(
+        &mut self,
+        ClientAnswer { key, outcome, planned, existed, is_write, .. }: ClientAnswer,
+    ) -> Result<OpReport, Error> {
+        let now = self.now().wall;
+        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
+        let replicas = names(planned.replicas.as_slice());
+        let needed = usize::from(planned.needed);
+        match outcome {
+            Ok(Outcome::Stored { version, acks, newer }) => {
+                let acks = names(acks.as_slice());
+                Ok(OpReport::Written(WriteReport {
+                    replicas,
+                    acks,
+                    needed,
+                    newer,
+                    existed,
+                    ..WriteReport::new(&key, version)
+                }))
+            }
+            Ok(Outcome::Found { entry, acks, repaired }) => Ok(OpReport::Read(ReadReport {
+                key: key.bytes().to_vec(),
+                value: entry.as_ref().and_then(|entry| entry.visible(now).cloned()),
+                version: entry.as_ref().map(|entry| entry.version),
+                expires: entry.and_then(|entry| entry.expires),
+                replicas,
+                acks: names(acks.as_slice()),
+                needed,
+                repaired: names(repaired.as_slice()),
+                ..ReadReport::default()
+            })),
+            _ => {
+                let kind = if is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
+                Err(outcome::error(&outcome, kind, self.me(), self))
+            }
+        }
+    }
 }
 
 const MAX_IN_FLIGHT: usize = 4_096;

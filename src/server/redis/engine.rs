@@ -10,11 +10,11 @@ use tokio::sync::oneshot::Sender;
 use super::commands::{DELETE_ALL, Handler, RedisCommand, StoreCall};
 use super::watched_keys::KeyWatch;
 use crate::api::recording::RecordedEvent;
-use crate::api::{Diagnostic, Error};
+use crate::api::{Diagnostic, Error, KeyRequest, OpReport};
 use crate::command::{CommandError, ParsedCommand, Response};
 use crate::server::redis::resp::Resp;
-use crate::server::service::{KeyListing, ListedKeys, ServiceRead, ServiceWrite};
-use crate::types::{Key, KeyCounts, Time, Value, stored_key};
+use crate::server::service::{KeyListing, ListedKeys};
+use crate::types::{Key, KeyCounts, Time, stored_key};
 
 /// A cluster that runs the clients' jobs. The event loop calls it on its own thread, so no call may take long.
 pub trait RedisEngine {
@@ -157,10 +157,8 @@ pub fn args_size(args: &[Bytes]) -> usize {
 
 /// An HTTP request for the engine, with the channel for its result. The receiver may be gone by then.
 pub enum HttpCall {
-    /// Reads a key.
-    Read { key: Key, reply: Sender<Result<ServiceRead, Error>> },
-    /// Writes a value, or deletes the key if `value` is `None`.
-    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<ServiceWrite, Error>> },
+    /// Carries out a get, a put or a delete, at the server's consistency level.
+    Request { request: KeyRequest, reply: Sender<Result<OpReport, Error>> },
     /// Lists at most `limit` keys behind `after`, in (token, key) order.
     List { after: Option<Key>, limit: usize, reply: Sender<ListedKeys> },
     /// Describes the present state, for the page in the browser.

@@ -21,7 +21,6 @@ use std::thread;
 
 use bytes::Bytes;
 
-use self::admin::StoreBackend;
 use self::readers::ReaderPool;
 use super::batch::{JobBatch, KEYS_PER_FETCH};
 use super::commands::{OK, StoreCall};
@@ -29,11 +28,12 @@ use super::engine::{self, EngineStats, HttpCall, Job, JobKind, MAX_COUNTED, Redi
 use super::watched_keys::{KeyWatch, WatchedKeys};
 use super::{keyspace, prompt};
 use crate::api::Error;
-use crate::embedded::{BatchWrite, KeyValueStore, QuorumAcks};
+use crate::api::{KeyAction, KeyRequest, OpReport, WriteReport};
+use crate::embedded::StoreBackend;
+use crate::embedded::{BatchWrite, KeyValueStore};
 use crate::server::redis::resp::Resp;
-use crate::server::service::{FoundValue, QuorumInfo, WriteResult};
 use crate::types::clock::time::wall_clock;
-use crate::types::{Entry, Key, Time};
+use crate::types::{Key, Time};
 
 /// Runs jobs on the embedded store.
 pub struct FastEngine {
@@ -58,7 +58,9 @@ impl FastEngine {
         let watched_keys = WatchedKeys::default();
         let batch = JobBatch::new(max_value, watched_keys.clone());
         let readers = ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MAX_READERS));
-        let (backend, wake) = (StoreBackend::new(store.clone(), watched_keys.clone()), Arc::new(wake));
+        let watchers = watched_keys.clone();
+        let backend = StoreBackend::new(store.clone(), move |key| watchers.note_writes([key]));
+        let wake = Arc::new(wake);
         FastEngine { store, batch, watched_keys, backend, readers, running_lines: 0, line_replies: channel(), wake }
     }
 
@@ -133,16 +135,24 @@ impl FastEngine {
 
     /// Answers HTTP calls. Their reads and writes are batched like those of commands.
     fn answer_http(&mut self, calls: Vec<HttpCall>) {
-        let (mut keys, mut read_replies, mut writes, mut write_replies) = (vec![], vec![], vec![], vec![]);
+        let mut keys = Vec::new();
+        let mut read_replies = Vec::new();
+        let mut writes = Vec::new();
+        let mut write_replies = Vec::new();
         let now = self.store.now();
         for call in calls {
             match call {
-                HttpCall::Read { key, reply } => {
-                    keys.push(key);
-                    read_replies.push(reply);
-                }
-                HttpCall::Write { key, value, ttl, reply } => {
-                    writes.push(BatchWrite { key, value, expires: ttl.map(|ttl| now.plus(ttl)) });
+                HttpCall::Request { request: KeyRequest { key, action, options }, reply } => {
+                    let value = match action {
+                        KeyAction::Get => {
+                            keys.push(key);
+                            read_replies.push(reply);
+                            continue;
+                        }
+                        KeyAction::Put(value) => Some(value),
+                        KeyAction::Delete => None,
+                    };
+                    writes.push(BatchWrite { key, value, expires: options.ttl.map(|ttl| now.plus(ttl)) });
                     write_replies.push(reply);
                 }
                 HttpCall::List { after, limit, reply } => _ = reply.send(self.store.list(after.as_ref(), limit)),
@@ -150,28 +160,23 @@ impl FastEngine {
                 HttpCall::Execute { statement, reply } => {
                     // If there is no thread for it, `reply` is dropped, as when the server ends.
                     let mut backend = self.backend.clone();
-                    _ = thread::Builder::new().spawn(move || _ = reply.send(backend.run(statement)));
+                    _ = thread::Builder::new().spawn(move || _ = reply.send(admin::run(&mut backend, statement)));
                 }
             }
         }
         let access = self.store.batch();
-        let visible = |entry: Option<Entry>| {
-            let entry = entry?;
-            Some(FoundValue { value: entry.visible(now)?.clone(), version: entry.version, expires: entry.expires })
-        };
-        let quorum = |QuorumAcks { replicas, acks, needed }| QuorumInfo { replicas, acks, needed: needed as u8 };
         for (result, reply) in access.read_with_acks(&keys).into_iter().zip(read_replies) {
-            _ = reply.send(result.map(|(entry, acks)| (visible(entry), quorum(acks))));
+            _ = reply.send(result.map(OpReport::Read));
         }
         let deletes: Vec<Key> = writes.iter().filter(|it| it.value.is_none()).map(|it| it.key.clone()).collect();
         let found = access.read_with_acks(&deletes).into_iter().zip(deletes);
-        let found: BTreeSet<Key> = found.filter_map(|(read, key)| visible(read.ok()?.0).map(|_| key)).collect();
+        let found: BTreeSet<Key> = found.filter_map(|(read, key)| read.ok()?.value.map(|_| key)).collect();
         let existed: Vec<bool> = writes.iter().map(|write| found.contains(&write.key)).collect();
         // Deleting a key that is absent is no change. Any other delete changes the version.
         self.watched_keys.note_writes(writes.iter().filter(|write| write.value.is_some()).map(|write| &write.key));
         // Persist before replying: `write_with_acks` returns after the commits.
         for ((result, existed), reply) in access.write_with_acks(writes).into_iter().zip(existed).zip(write_replies) {
-            _ = reply.send(result.map(|(version, acks)| (WriteResult { version, existed }, quorum(acks))));
+            _ = reply.send(result.map(|report| OpReport::Written(WriteReport { existed, ..report })));
         }
     }
 }
@@ -227,7 +232,7 @@ impl RedisEngine for FastEngine {
 fn run_line(mut backend: StoreBackend, line: &[u8]) -> Resp {
     let mut output = prompt::LineOutput::default();
     for statement in prompt::statements(line) {
-        output.push(&statement.and_then(|statement| backend.run(statement)));
+        output.push(&statement.and_then(|statement| admin::run(&mut backend, statement)));
     }
     output.into_reply()
 }

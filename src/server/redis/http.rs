@@ -13,12 +13,12 @@ use super::engine::HttpCall;
 use super::event_loop::{ENDED, LoopHandle, ServerInfo};
 use super::prompt;
 use crate::api::recording::Recording;
-use crate::api::{Diagnostic, Error, ErrorCode};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::server::prometheus::figure;
-use crate::server::service::{AdminChange, CallOptions, ListedKeys, Service, ServiceRead, ServiceWrite, StatusView};
-use crate::types::{Key, Time, Value};
+use crate::server::service::{AdminChange, ListedKeys, Service, StatusView};
+use crate::types::{Key, Time};
 
 impl LoopHandle {
     /// Passes a call to the engine and waits for the result. Fails with `lost` if the loop ends meanwhile.
@@ -45,20 +45,13 @@ impl LoopHandle {
 }
 
 impl Service for LoopHandle {
-    async fn get(&self, key: Key, options: CallOptions) -> Result<ServiceRead, Error> {
-        reject_options(options)?;
-        self.call(|reply| HttpCall::Read { key, reply }, || ENDED).await?
-    }
-
-    async fn write(
-        &self,
-        key: Key,
-        value: Option<Value>,
-        ttl: Option<Time>,
-        options: CallOptions,
-    ) -> Result<ServiceWrite, Error> {
-        reject_options(options)?;
-        self.call(move |reply| HttpCall::Write { key, value, ttl, reply }, unknown_outcome).await?
+    async fn request(&self, request: KeyRequest, timeout: Option<Time>) -> Result<OpReport, Error> {
+        if request.options.level.is_some() || timeout.is_some() {
+            let error = Diagnostic::new(ErrorCode::Usage, "consistency and timeout cannot be set per request");
+            return Err(Error::Relayed(error.hint("omit them, or start the server with --consistency")));
+        }
+        let lost = if matches!(request.action, KeyAction::Get) { || ENDED } else { unknown_outcome };
+        self.call(|reply| HttpCall::Request { request, reply }, lost).await?
     }
 
     async fn view(&self, view: StatusView) -> Result<Json, Error> {
@@ -126,14 +119,6 @@ impl Service for LoopHandle {
 
 fn relayed(error: CommandError) -> Error {
     if let CommandError::Cluster(error) = error { error } else { Error::Relayed(error.diagnostic()) }
-}
-
-fn reject_options(options: CallOptions) -> Result<(), Error> {
-    if options == CallOptions::default() {
-        return Ok(());
-    }
-    let error = Diagnostic::new(ErrorCode::Usage, "consistency and timeout cannot be set per request");
-    Err(Error::Relayed(error.hint("omit them, or start the server with --consistency")))
 }
 
 /// Returns the error for a change that was running when the loop ended.

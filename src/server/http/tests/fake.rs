@@ -11,17 +11,15 @@ use tokio::sync::{oneshot, watch};
 
 use super::super::counters::HostileKind;
 use super::super::*;
-use crate::api::Error;
 use crate::api::recording::Recording;
-use crate::server::service::{
-    AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, StatusView, WriteResult,
-};
+use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
+use crate::server::service::{AdminChange, KeyListing, PeerService, StatusView};
 use crate::types::{Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
 #[derive(Clone)]
 pub(super) struct Fake {
-    held: Arc<Mutex<BTreeMap<Key, FoundValue>>>,
+    held: Arc<Mutex<BTreeMap<Key, (Value, Version)>>>,
     /// What it was asked, one line each.
     pub(super) calls: Arc<Mutex<Vec<String>>>,
     pub(super) ready: Arc<watch::Sender<bool>>,
@@ -40,7 +38,7 @@ impl Fake {
     }
 
     pub(super) fn hold(&self, key: &str, value: Vec<u8>) {
-        let read = FoundValue { value: Value::from(value), version: version(1), expires: None };
+        let read = (Value::from(value), version(1));
         self.held.lock().unwrap().insert(Key::new(key).unwrap(), read);
     }
 
@@ -55,47 +53,51 @@ impl Fake {
     }
 }
 
-fn describe(CallOptions { level, timeout }: CallOptions) -> String {
-    let timeout = timeout.map_or(String::new(), |timeout| format!(" {timeout:?}"));
-    format!("{level:?}{timeout}")
-}
-
-fn votes() -> QuorumInfo {
-    QuorumInfo { replicas: vec!["a".to_owned(), "b".to_owned()], acks: vec!["b".to_owned()], needed: 1 }
-}
-
 fn version(time: u64) -> Version {
     Version { time: Time(time), coordinator: NodeId(7), counter: Epoch(0).0 as u32 }
 }
 
 impl Service for Fake {
-    async fn get(&self, key: Key, options: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
-        self.note(format!("get {}", describe(options)));
-        match key.bytes() {
-            b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
-            b"no quorum" => {
-                return Err(Error::NoQuorum { is_write: true, needed: 2, reachable: 1, missing: Vec::new() });
-            }
-            b"panic" => panic!("a bug of the node"),
-            _ => {}
-        }
-        Ok((self.held.lock().unwrap().get(&key).cloned(), votes()))
-    }
-
-    async fn write(
+    async fn request(
         &self,
-        key: Key,
-        value: Option<Value>,
-        ttl: Option<Time>,
-        options: CallOptions,
-    ) -> Result<(WriteResult, QuorumInfo), Error> {
-        let Some(value) = value else {
-            let existed = self.held.lock().unwrap().remove(&key).is_some();
-            return Ok((WriteResult { version: self.note(format!("delete {}", describe(options))), existed }, votes()));
+        KeyRequest { key, action, options }: KeyRequest,
+        timeout: Option<Time>,
+    ) -> Result<OpReport, Error> {
+        let asked = format!("{:?}{}", options.level, timeout.map_or(String::new(), |timeout| format!(" {timeout:?}")));
+        let replicas = vec!["a".to_owned(), "b".to_owned()];
+        let acks = vec!["b".to_owned()];
+        let (version, existed) = match action {
+            KeyAction::Get => {
+                self.note(format!("get {asked}"));
+                match key.bytes() {
+                    b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
+                    b"no quorum" => {
+                        return Err(Error::NoQuorum { is_write: true, needed: 2, reachable: 1, missing: Vec::new() });
+                    }
+                    b"panic" => panic!("a bug of the node"),
+                    _ => {}
+                }
+                let (value, version) = self.held.lock().unwrap().get(&key).cloned().unzip();
+                return Ok(OpReport::Read(ReadReport {
+                    value,
+                    version,
+                    replicas,
+                    acks,
+                    needed: 1,
+                    ..Default::default()
+                }));
+            }
+            KeyAction::Put(value) => {
+                let version = self.note(format!("put {:?} {asked}", options.ttl));
+                self.held.lock().unwrap().insert(key.clone(), (value, version));
+                (version, false)
+            }
+            KeyAction::Delete => {
+                let existed = self.held.lock().unwrap().remove(&key).is_some();
+                (self.note(format!("delete {asked}")), existed)
+            }
         };
-        let version = self.note(format!("put {ttl:?} {}", describe(options)));
-        self.held.lock().unwrap().insert(key, FoundValue { value, version, expires: None });
-        Ok((WriteResult { version, existed: false }, votes()))
+        Ok(OpReport::Written(WriteReport { replicas, acks, needed: 1, existed, ..WriteReport::new(&key, version) }))
     }
 
     async fn view(&self, page: StatusView) -> Result<serde_json::Value, Error> {
@@ -118,11 +120,11 @@ impl Service for Fake {
         self.note(format!("keys {after:?} {limit}"));
         let held = self.held.lock().unwrap();
         let mut rest = held.iter().filter(|(key, _)| after.as_ref().is_none_or(|after| after < key));
-        let listed = |(key, read): (&Key, &FoundValue)| KeyListing {
+        let listed = |(key, read): (&Key, &(Value, Version))| KeyListing {
             key: key.clone(),
-            version: read.version,
+            version: read.1,
             visible: true,
-            expires: read.expires.is_some(),
+            expires: false,
         };
         let page = rest.by_ref().take(limit).map(listed).collect();
         Ok((page, rest.next().is_some()))

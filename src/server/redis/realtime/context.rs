@@ -9,17 +9,9 @@ use std::task::Poll;
 use super::locks::{LockRequest, LockTable};
 use crate::api::{Error, OpReport, RequestOptions};
 use crate::cluster::{Cluster, OperationId};
+use crate::node::ClientOp;
 use crate::server::redis::watched_keys::WatchedKeys;
-use crate::types::{Key, Time, Value};
-
-/// An operation on the cluster.
-pub enum KeyOp {
-    Read(Key),
-    /// Writes a value with its expiry time, or a tombstone.
-    Write(Key, Option<Value>, Option<Time>),
-    /// Deletes a key, and reads it first to report if it had a value.
-    Delete(Key),
-}
+use crate::types::{Key, Time};
 
 /// The state that all tasks share.
 pub struct Reactor {
@@ -38,7 +30,7 @@ pub struct WaitLists {
     /// The number of locks or results that each blocked task still needs.
     missing: BTreeMap<u64, usize>,
     /// The operations that have not been started, oldest first.
-    pub queued: VecDeque<(ResultSlot, KeyOp)>,
+    pub queued: VecDeque<(ResultSlot, (Key, ClientOp))>,
     pub running: BTreeMap<OperationId, ResultSlot>,
     results: BTreeMap<ResultSlot, Result<OpReport, Error>>,
     /// The tasks that can continue.
@@ -57,14 +49,9 @@ impl Reactor {
     pub fn start_operations(&mut self) {
         let options = RequestOptions::default();
         while self.waits.running.len() < MAX_RUNNING
-            && let Some((slot, operation)) = self.waits.queued.pop_front()
+            && let Some((slot, (key, op))) = self.waits.queued.pop_front()
         {
-            let started = match operation {
-                KeyOp::Read(key) => self.cluster.start_get(key.bytes(), &options),
-                KeyOp::Write(key, value, expires) => self.cluster.start_put_until(&key, value.as_ref(), expires),
-                KeyOp::Delete(key) => self.cluster.start_delete(key.bytes(), &options),
-            };
-            match started {
+            match self.cluster.start_op(key, op, &options) {
                 Ok(id) => _ = self.waits.running.insert(id, slot),
                 Err(error) => self.waits.deliver(slot, Err(error)),
             }
@@ -120,7 +107,7 @@ impl TaskContext {
     }
 
     /// Runs operations concurrently, and returns their results in order.
-    pub async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<OpReport, Error>> {
+    pub async fn perform(&self, operations: Vec<(Key, ClientOp)>) -> Vec<Result<OpReport, Error>> {
         let slots = (0..operations.len()).map(|index| (self.id, index));
         self.reactor().waits.queued.extend(slots.clone().zip(operations));
         self.wait_for(slots.len()).await;

@@ -9,19 +9,17 @@
 
 use std::collections::BTreeMap;
 
-use super::context::{KeyOp, Reactor, TaskContext};
+use super::context::{Reactor, TaskContext};
 use super::locks::{LockMode, LockRequest};
-use crate::api::{AdminCommand, Error, OpReport, ReadReport, WriteReport};
+use crate::api::{AdminCommand, Error, KeyAction, KeyRequest, OpReport, ReadReport};
 use crate::cluster::Cluster;
-use crate::command::backend::BackendRequest;
-use crate::command::execute::request;
 use crate::command::{Command, CommandError, Execution, ParsedCommand, Response};
+use crate::node::ClientOp;
 use crate::server::redis::batch::{JobBatch, KEYS_PER_FETCH};
 use crate::server::redis::commands::{OK, StoreCall};
 use crate::server::redis::engine::{self, HttpCall, Job, JobKind, RedisCall, ReplyTo, TxStep};
 use crate::server::redis::resp::Resp;
 use crate::server::redis::{keyspace, prompt};
-use crate::server::service::{FoundValue, QuorumInfo, WriteResult};
 use crate::types::{Entry, Key};
 
 type StatementResult = Result<Response, CommandError>;
@@ -57,12 +55,17 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
     };
     let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
     for keys in keys.chunks(KEYS_PER_FETCH) {
-        for (key, result) in keys.iter().zip(context.perform(keys.iter().cloned().map(KeyOp::Read).collect()).await) {
-            batch.keys.load(key, result.map(read_report).map(entry));
+        let reads = keys.iter().map(|key| (key.clone(), ClientOp::Get)).collect();
+        for (key, result) in keys.iter().zip(context.perform(reads).await) {
+            batch.keys.load(key, result.map(OpReport::into_read).map(entry));
         }
     }
     // A transaction may write a key more than once. Its writes start in order, so the last one wins.
-    let writes = batch.run().iter().map(|write| KeyOp::Write(write.key.clone(), write.value.clone(), write.expires));
+    let writes = batch.run().iter().map(|write| {
+        // A tombstone has no expiry.
+        let expires = write.value.as_ref().and(write.expires);
+        (write.key.clone(), ClientOp::Put { value: write.value.clone(), expires })
+    });
     let (results, mut result) = (context.perform(writes.collect()).await, Resp::Nil);
     batch.finish(results, &mut |_, reply| result = reply);
     result
@@ -111,7 +114,7 @@ async fn run_statement(
 
 async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction: bool) -> StatementResult {
     let ParsedCommand { spec, command, .. } = statement;
-    let unavailable = |of, instead| Err(CommandError::NotLive { command: spec.name, of, instead });
+    let unavailable = |on, instead| Err(Error::Unsupported { what: spec.name, on, instead }.into());
     if let Some(instead) = alternative(&command) {
         return unavailable("a cluster in real time", instead);
     }
@@ -140,29 +143,16 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
 
 /// Answers an HTTP call.
 pub async fn answer_http(context: &TaskContext, call: HttpCall) {
-    let perform = async |operation| context.perform(vec![operation]).await.remove(0);
-    let quorum =
-        |replicas, acks, needed| QuorumInfo { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) };
     match call {
-        HttpCall::Read { key, reply } => {
-            let _locked = context.lock(key_locks([(key.clone(), LockMode::Shared)])).await;
-            _ = reply.send(perform(KeyOp::Read(key)).await.map(|report| {
-                let ReadReport { value, version, expires, replicas, acks, needed, .. } = read_report(report);
-                let found = value.zip(version).map(|(value, version)| FoundValue { value, version, expires });
-                (found, quorum(replicas, acks, needed))
-            }));
-        }
-        HttpCall::Write { key, value, ttl, reply } => {
-            let _locked = context.lock(key_locks([(key.clone(), LockMode::Exclusive)])).await;
+        HttpCall::Request { request: KeyRequest { key, action, options }, reply } => {
+            let mode = if matches!(action, KeyAction::Get) { LockMode::Shared } else { LockMode::Exclusive };
+            let _locked = context.lock(key_locks([(key.clone(), mode)])).await;
             // Deleting a key that is absent is no change. Any other delete changes the version.
-            context.reactor().watched_keys.note_writes(value.as_ref().map(|_| &key));
-            let expires = ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
-            let operation = if value.is_some() { KeyOp::Write(key, value, expires) } else { KeyOp::Delete(key) };
-            _ = reply.send(perform(operation).await.map(|report| {
-                let OpReport::Written(report) = report else { unreachable!("a put is answered by a write report") };
-                let WriteReport { replicas, acks, needed, version, existed, .. } = report;
-                (WriteResult { version, existed }, quorum(replicas, acks, needed))
-            }));
+            if matches!(action, KeyAction::Put(_)) {
+                context.reactor().watched_keys.note_writes([&key]);
+            }
+            let expires = options.ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
+            _ = reply.send(context.perform(vec![(key, action.into_op(expires))]).await.remove(0));
         }
         HttpCall::List { after, limit, reply } => {
             let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
@@ -175,10 +165,6 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
             }
         }
     }
-}
-
-fn read_report(report: OpReport) -> ReadReport {
-    if let OpReport::Read(report) = report { report } else { unreachable!("a get is answered by a read report") }
 }
 
 /// Returns the locks that a job needs. A `KVSIM` line takes them statement by statement instead.
@@ -214,11 +200,17 @@ fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest
 
 /// Returns the keys of a statement, each with true if the statement puts it.
 fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
-    (0..).map_while(|nth| request(command, nth)).filter_map(|request| match request {
-        BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => Some((key, false)),
-        BackendRequest::Put(key, ..) => Some((key, true)),
-        BackendRequest::Admin(_) => None,
-    })
+    let (keys, is_put): (Vec<&Vec<u8>>, bool) = match command {
+        Command::Put { key, .. } | Command::ExplainPut { key, .. } => (vec![key], true),
+        Command::PutMany { pairs, .. } => (pairs.iter().map(|(key, _)| key).collect(), true),
+        Command::Get { key, .. }
+        | Command::Exists { key, .. }
+        | Command::ExplainGet { key, .. }
+        | Command::Delete { key, .. } => (vec![key], false),
+        Command::GetMany { keys, .. } => (keys.iter().collect(), false),
+        _ => (Vec::new(), false),
+    };
+    keys.into_iter().map(move |key| (key.as_slice(), is_put))
 }
 
 fn is_only_database(cluster: &Cluster, database: u8) -> bool {

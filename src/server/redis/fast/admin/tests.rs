@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::grammar::SPECS;
 use crate::command::render::{TextStyle, text};
+use crate::embedded::KeyValueStore;
 use crate::server::redis::prompt;
 
 /// `node1` to `node5`, three copies, and forty keys.
@@ -17,7 +18,7 @@ fn store() -> KeyValueStore {
 
 /// What a line of the prompt comes to, as text; an error as its text.
 fn say(store: &KeyValueStore, line: &str) -> String {
-    let perform = |parsed| StoreBackend::new(store.clone(), WatchedKeys::default()).run(parsed);
+    let perform = |parsed| run(&mut StoreBackend::new(store.clone(), |_| {}), parsed);
     let said = prompt::statements(line.as_bytes()).map(|statement| match statement.and_then(perform) {
         Ok(answer) => String::from_utf8(text::render(&answer, TextStyle::default())).unwrap(),
         Err(error) => error.to_string(),
@@ -120,16 +121,6 @@ fn ring_changes_report_moved_keys() {
     assert_eq!(store.servers(), ["node2", "node3", "node4", "node5"]);
     assert_eq!(store.len(), 40);
     assert_says(&store, "repair", &["nothing to repair: the replicas are equal\ncompared "]);
-}
-
-#[test]
-fn admin_commands_do_not_overlap() {
-    let first = StoreBackend::new(store(), WatchedKeys::default());
-    let add = || first.clone().run(prompt::statements(b"addnode node6").next().unwrap().unwrap());
-    let running = first.admin.lock().unwrap();
-    assert_eq!(add().unwrap_err().code(), Some(crate::api::ErrorCode::ChangeInProgress));
-    drop(running);
-    assert!(add().is_ok());
 }
 
 #[test]

@@ -3,15 +3,14 @@
 use super::StoreBackend;
 use crate::api::error::outcome;
 use crate::api::movement::MoveTracker;
-use crate::api::{Diagnostic, Error, ErrorCode, PairReport, RepairReport, RingChangeReport, RingPlan};
-use crate::command::Response;
+use crate::api::{AdminResult, Diagnostic, Error, ErrorCode, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::node::admission;
 use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::topology::Topology;
 use crate::types::{Key, NodeId, check_label};
 
 impl StoreBackend {
-    pub fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<Response, Error> {
+    pub(super) fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<AdminResult, Error> {
         let topology = self.store.topology();
         via.map(|via| self.find(&topology, via)).transpose()?;
         let mut tracker = self.tracker(&topology, &self.addition(&topology, &label, weight)?);
@@ -20,25 +19,25 @@ impl StoreBackend {
         let moved = moved.ok_or(Error::NodeExists { label })?;
         let mut report = self.report(&topology, &tracker, &moved);
         report.notes.extend(self.store.recovery_notes().into_iter().skip(earlier_notes));
-        Ok(Response::NodeAdded(report))
+        Ok(AdminResult::Added(report))
     }
 
-    pub fn remove(&self, labels: &[String]) -> Result<Response, Error> {
+    pub(super) fn remove(&self, labels: &[String]) -> Result<AdminResult, Error> {
         let topology = self.store.topology();
         let change = self.removal(&topology, labels)?;
         let mut tracker = self.tracker(&topology, &change);
         let label = labels.first().ok_or(Error::NoNodes)?;
         let moved = self.store.leave(label, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
-        Ok(Response::NodeRemoved(self.report(&topology, &tracker, &moved)))
+        Ok(AdminResult::Removed(self.report(&topology, &tracker, &moved)))
     }
 
-    pub fn repair(&self) -> Result<Response, Error> {
+    pub(super) fn repair(&self) -> Result<AdminResult, Error> {
         let moved = self.store.repair()?;
-        Ok(Response::Repaired(RepairReport::of(&moved, |node| self.label(node), self.clock.now())))
+        Ok(AdminResult::Repaired(RepairReport::of(&moved, |node| self.label(node), self.clock.now())))
     }
 
     /// Returns the effects that a change would have, without making it.
-    pub fn plan(&self, change: impl FnOnce(&Topology) -> Result<Change, Error>) -> Result<RingPlan, Error> {
+    pub(super) fn plan(&self, change: impl FnOnce(&Topology) -> Result<Change, Error>) -> Result<RingPlan, Error> {
         let topology = self.store.topology();
         let change = change(&topology)?;
         if let Some(percent) = self.store.ring_change() {
@@ -52,7 +51,7 @@ impl StoreBackend {
     }
 
     /// Returns the change that adds a node.
-    pub fn addition(&self, topology: &Topology, label: &str, weight: f64) -> Result<Change, Error> {
+    pub(super) fn addition(&self, topology: &Topology, label: &str, weight: f64) -> Result<Change, Error> {
         check_label(label)?;
         // The cast saturates, and the weight is within its limits.
         let vnodes = (f64::from(topology.record().vnodes) * weight).round() as u16;
@@ -61,7 +60,7 @@ impl StoreBackend {
     }
 
     /// Returns the change that removes one node. Several can leave together only if they are down, which none is here.
-    pub fn removal(&self, topology: &Topology, labels: &[String]) -> Result<Change, Error> {
+    pub(super) fn removal(&self, topology: &Topology, labels: &[String]) -> Result<Change, Error> {
         let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<Vec<_>, _>>()?;
         match nodes[..] {
             [node] => Ok(Change::Remove(node)),

@@ -1,0 +1,239 @@
+//! The traits of a backend. [`Backend`] serves keys; each of the others is something that a backend may offer too.
+//!
+//! A caller asks for what it needs, such as [`Backend::faults`], and gets E147 from a backend that lacks it.
+
+use super::error::Error;
+use super::report::{
+    ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, Fault, FaultReport, HealReport, HealScope,
+    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReplicaCopy, RingPlan,
+    RingReport, StatsReport, StatusReport,
+};
+use super::request::{AdminCommand, AdminResult, KeyRequest};
+use crate::types::{Levels, MAX_VALUE_CAP, Time};
+
+/// A store of keys. It needs three methods: [`start`](Backend::start), [`poll`](Backend::poll) and
+/// [`scan`](Backend::scan).
+///
+/// A request is started and then polled, so that one thread can have many in flight. A backend that blocks does all its
+/// work in `start`, and keeps the reply in its `Pending`.
+pub trait Backend {
+    /// A request for a key that has been started.
+    type Pending;
+    /// An admin command that has been started; `()` if the backend has no [`Administration`].
+    type Job;
+
+    /// Starts a get, a put or a delete.
+    ///
+    /// # Errors
+    /// Any error of the request may come here or from `poll`. [`Error::is_indeterminate`] tells whether it may have
+    /// had an effect.
+    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error>;
+
+    /// Returns the reply to a request, once it has arrived: a read for a get, and a write for the others.
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>>;
+
+    /// Returns all keys that have a value, in byte order.
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
+
+    /// Returns the number of keys that have a value.
+    fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
+        let Scanned { found, skipped } = self.scan()?;
+        Ok(Scanned { found: found.len() as u64, skipped })
+    }
+
+    /// Starts a request, and waits for its reply.
+    fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
+        let mut pending = self.start(request)?;
+        loop {
+            if let Some(reply) = self.poll(&mut pending) {
+                return reply;
+            }
+            self.pass_time();
+        }
+    }
+
+    /// Lets time pass while a request or a job has no reply.
+    fn pass_time(&mut self) {}
+
+    /// Waits until the acknowledged writes have reached their other replicas too, if the backend can tell.
+    fn finish_writes(&mut self) {}
+
+    /// Returns true if the user has interrupted the running command.
+    fn must_stop(&mut self) -> bool {
+        false
+    }
+
+    /// Returns the time by which values expire, or `None` if it is not known here.
+    fn time(&mut self) -> Option<Time> {
+        None
+    }
+
+    /// Returns the size of the largest value that can be put, in bytes.
+    fn max_value(&mut self) -> usize {
+        MAX_VALUE_CAP
+    }
+
+    /// Returns the means to change the ring and the settings.
+    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+        Err(unsupported("administration"))
+    }
+
+    /// Returns the means to see where the data is.
+    fn inspection(&mut self) -> Result<&mut dyn Inspection, Error> {
+        Err(unsupported("inspection"))
+    }
+
+    /// Returns the means to ask each node for its own view.
+    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
+        Err(unsupported("the view of a node"))
+    }
+
+    /// Returns the means to break the cluster.
+    fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
+        Err(unsupported("fault injection"))
+    }
+
+    /// Returns the means to move virtual time, and to see every event.
+    fn simulator(&mut self) -> Result<&mut dyn Simulator<Self::Pending>, Error> {
+        Err(unsupported("virtual time"))
+    }
+}
+
+/// The result of a look at all keys.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scanned<T> {
+    /// The keys, or their number.
+    pub found: T,
+    /// The nodes that could not be asked. Keys that only they hold are missing.
+    pub skipped: Vec<String>,
+}
+
+/// The commands and settings of an operator.
+pub trait Administration<Job> {
+    /// Starts a command.
+    fn start_job(&mut self, command: AdminCommand) -> Result<Job, Error>;
+
+    /// Returns the result of a command, once it has ended.
+    fn poll_job(&mut self, job: &mut Job) -> Option<Result<AdminResult, Error>>;
+
+    /// Returns what adding a node would move.
+    fn addition_plan(&mut self, _label: &str, _weight: f64) -> Result<RingPlan, Error> {
+        Err(unsupported("plan"))
+    }
+
+    /// Returns what removing nodes would move.
+    fn removal_plan(&mut self, _labels: &[String]) -> Result<RingPlan, Error> {
+        Err(unsupported("plan"))
+    }
+
+    /// Returns the number of virtual nodes of a node of weight 1.
+    fn base_vnodes(&mut self) -> u16;
+
+    /// Returns the consistency levels of requests that name none.
+    fn default_levels(&mut self) -> Levels;
+
+    /// Sets the consistency levels of requests that name none.
+    fn set_default_levels(&mut self, levels: Levels);
+}
+
+/// Reports on the ring, the nodes and the place of keys. They change nothing.
+pub trait Inspection {
+    /// Returns the ring in force.
+    fn ring_report(&mut self) -> RingReport;
+
+    /// Returns the replicas of a key.
+    fn placement(&mut self, key: &[u8]) -> Result<Placement, Error>;
+
+    /// Returns what each replica of a key holds. It repairs nothing.
+    fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error>;
+
+    /// Returns the keys that have a value on one node, in byte order.
+    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error>;
+
+    /// Returns the figures of balance, caches and logs.
+    fn stats_report(&mut self) -> Result<StatsReport, Error>;
+
+    /// Returns the state of each node.
+    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
+        Ok(self.stats_report()?.nodes)
+    }
+
+    /// Returns the members as `nodetool status` shows them.
+    fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error>;
+
+    /// Returns the ring change in progress, if the backend can tell.
+    fn running_change(&mut self) -> Option<ChangeUnderWay> {
+        None
+    }
+}
+
+/// The knowledge of single nodes, in a cluster whose nodes gossip and elect a leader.
+pub trait NodeViews {
+    /// Returns the members as the node `seen_by` sees them, in the form of `nodetool status`.
+    fn status_view(&mut self, seen_by: &str) -> Result<Vec<StatusReport>, Error>;
+
+    /// Returns the membership view of every node, or of the node `seen_by`.
+    fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error>;
+
+    /// Returns the leader, or the reason why there is none.
+    fn leader_report(&mut self) -> Result<LeaderReport, Error>;
+
+    /// Returns the counters of operations, messages and disks.
+    fn metrics_report(&mut self) -> Result<MetricsView, Error>;
+}
+
+/// Faults of processes, the network, clocks and disks.
+pub trait FaultInjection {
+    /// Ends the process of a node at once. [`AdminCommand::Restart`] starts it again.
+    fn kill_node(&mut self, node: &str) -> Result<(), Error>;
+
+    /// Kills a node, and loses what it has not synced.
+    fn cut_power(&mut self, node: &str) -> Result<PowerLossReport, Error>;
+
+    /// Turns a fault on. A fault without an effect, such as a skew of 0, turns that fault off.
+    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error>;
+
+    /// Ends the pause of a node.
+    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error>;
+
+    /// Ends all faults of a scope.
+    fn heal_faults(&mut self, scope: HealScope) -> HealReport;
+}
+
+/// Virtual time, and the knowledge that only a simulator has.
+pub trait Simulator<Pending> {
+    /// Returns the virtual time.
+    fn virtual_time(&self) -> Time;
+
+    /// Plays the events of the next `duration`, and calls `progress` with the time after each. An interrupt stops it.
+    fn advance_time(&mut self, duration: Time, progress: &mut dyn FnMut(Time));
+
+    /// Plays events until the trace has `count` more, and returns those.
+    fn step_events(&mut self, count: u64) -> Vec<EventReport>;
+
+    /// Starts clients that work while virtual time passes.
+    fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;
+
+    /// Returns the hash of all events so far.
+    fn trace_hash(&self) -> u64;
+
+    /// Returns the last events, of one `node` and one `kind` if these are given.
+    fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error>;
+
+    /// Checks every invariant on the present state.
+    fn check_invariants(&mut self) -> CheckReport;
+
+    /// Returns the course of a request for `key`, which began at the time `started` and has ended with `reply`.
+    fn explain_request(
+        &mut self,
+        request: &Pending,
+        key: &[u8],
+        started: Time,
+        reply: Result<OpReport, Error>,
+    ) -> Result<Explanation, Error>;
+}
+
+/// Returns E147 for something that a backend does not offer.
+pub(crate) fn unsupported(what: &'static str) -> Error {
+    Error::Unsupported { what, on: "this cluster", instead: "run kvsim in your shell for a simulated cluster" }
+}

@@ -1,0 +1,230 @@
+//! The simulated cluster as a [`Backend`]. It offers everything.
+
+use super::{AdminJob, Cluster, OperationId};
+use crate::api::error::reword_for_plan;
+use crate::api::{
+    AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
+    EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, HealScope, Inspection, KeyAction,
+    KeyRequest, LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, Placement, PowerLossReport, ReplicaCopy,
+    RingPlan, RingReport, Scanned, Simulator, StatsReport, StatusReport,
+};
+use crate::types::{Levels, LimitError, Time};
+
+/// Virtual time passes while a request has no reply, and only then.
+impl Backend for Cluster {
+    type Pending = OperationId;
+    type Job = Box<AdminJob>;
+
+    fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
+        let max = self.config.max_value;
+        if let KeyAction::Put(value) = &action
+            && value.len() > max
+        {
+            return Err(LimitError::Value { len: value.len(), max }.into());
+        }
+        // The TTL counts from the moment at which the coordinator gets the request, so the expiry is not known yet.
+        self.start_op(key, action.into_op(None), &options)
+    }
+
+    fn poll(&mut self, id: &mut OperationId) -> Option<Result<OpReport, Error>> {
+        self.take_answer(*id)
+    }
+
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        Ok(Scanned { found: self.keys(None)?, skipped: self.down_nodes() })
+    }
+
+    fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
+        Ok(Scanned { found: self.simulation.count(), skipped: self.down_nodes() })
+    }
+
+    fn pass_time(&mut self) {
+        assert!(self.step(), "a request without an answer has a timer or a message in the queue");
+    }
+
+    fn finish_writes(&mut self) {
+        self.finish_operations();
+    }
+
+    fn must_stop(&mut self) -> bool {
+        self.is_interrupted()
+    }
+
+    fn time(&mut self) -> Option<Time> {
+        Some(self.now)
+    }
+
+    fn max_value(&mut self) -> usize {
+        self.config.max_value
+    }
+
+    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+        Ok(self)
+    }
+
+    fn inspection(&mut self) -> Result<&mut dyn Inspection, Error> {
+        Ok(self)
+    }
+
+    fn node_views(&mut self) -> Result<&mut dyn NodeViews, Error> {
+        Ok(self)
+    }
+
+    fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
+        Ok(self)
+    }
+
+    fn simulator(&mut self) -> Result<&mut dyn Simulator<OperationId>, Error> {
+        Ok(self)
+    }
+}
+
+impl Administration<Box<AdminJob>> for Cluster {
+    fn start_job(&mut self, command: AdminCommand) -> Result<Box<AdminJob>, Error> {
+        self.start_admin(command).map(Box::new)
+    }
+
+    fn poll_job(&mut self, job: &mut Box<AdminJob>) -> Option<Result<AdminResult, Error>> {
+        self.poll_admin(job)
+    }
+
+    fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        self.plan_add_node(label, weight).map_err(reword_for_plan)
+    }
+
+    fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
+        self.plan_remove_nodes(labels).map_err(reword_for_plan)
+    }
+
+    fn base_vnodes(&mut self) -> u16 {
+        self.config.vnodes
+    }
+
+    fn default_levels(&mut self) -> Levels {
+        self.config.levels
+    }
+
+    fn set_default_levels(&mut self, levels: Levels) {
+        self.set_levels(levels);
+    }
+}
+
+impl Inspection for Cluster {
+    fn ring_report(&mut self) -> RingReport {
+        self.ring()
+    }
+
+    fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
+        self.locate(key)
+    }
+
+    fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        self.copies_of(key)
+    }
+
+    fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
+        self.keys(Some(node))
+    }
+
+    fn stats_report(&mut self) -> Result<StatsReport, Error> {
+        Ok(self.stats())
+    }
+
+    fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
+        Ok(self.status())
+    }
+
+    fn running_change(&mut self) -> Option<ChangeUnderWay> {
+        self.change_under_way()
+    }
+}
+
+impl NodeViews for Cluster {
+    fn status_view(&mut self, seen_by: &str) -> Result<Vec<StatusReport>, Error> {
+        self.status_seen_by(seen_by)
+    }
+
+    fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+        self.member_views(seen_by)
+    }
+
+    fn leader_report(&mut self) -> Result<LeaderReport, Error> {
+        Ok(self.leader())
+    }
+
+    fn metrics_report(&mut self) -> Result<MetricsView, Error> {
+        Ok(MetricsView::Cluster(Box::new(self.metrics())))
+    }
+}
+
+impl FaultInjection for Cluster {
+    fn kill_node(&mut self, node: &str) -> Result<(), Error> {
+        self.kill(node)
+    }
+
+    fn cut_power(&mut self, node: &str) -> Result<PowerLossReport, Error> {
+        self.power_loss(node)
+    }
+
+    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
+        match fault {
+            Fault::Partition { sides, is_one_way } => self.partition(&sides, is_one_way),
+            Fault::Drop { percent } => Ok(self.drop_messages(percent)),
+            Fault::Duplicate { percent } => Ok(self.duplicate_messages(percent)),
+            Fault::Latency(latency) => Ok(self.set_latency(latency)),
+            Fault::Slow { node, factor } => self.slow(&node, factor),
+            Fault::Skew { node, us } => self.skew(&node, us),
+            Fault::Pause { node } => self.pause(&node),
+            Fault::ScheduledKill { node, at, power_loss } => self.kill_at(&node, at, power_loss),
+            Fault::Disk { node, fault } => self.set_disk(&node, fault),
+        }
+    }
+
+    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error> {
+        self.resume(node)
+    }
+
+    fn heal_faults(&mut self, scope: HealScope) -> HealReport {
+        self.heal(scope)
+    }
+}
+
+impl Simulator<OperationId> for Cluster {
+    fn virtual_time(&self) -> Time {
+        self.now
+    }
+
+    fn advance_time(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) {
+        self.advance_with_progress(duration, progress);
+    }
+
+    fn step_events(&mut self, count: u64) -> Vec<EventReport> {
+        self.step_traced(count)
+    }
+
+    fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
+        self.start_clients(options)
+    }
+
+    fn trace_hash(&self) -> u64 {
+        self.event_hash()
+    }
+
+    fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+        self.events(limit, node, kind)
+    }
+
+    fn check_invariants(&mut self) -> CheckReport {
+        self.check()
+    }
+
+    fn explain_request(
+        &mut self,
+        id: &OperationId,
+        key: &[u8],
+        started: Time,
+        reply: Result<OpReport, Error>,
+    ) -> Result<Explanation, Error> {
+        self.explain(*id, key, started, reply)
+    }
+}

@@ -1,0 +1,37 @@
+//! The smallest backend: one map, without replicas or expiry.
+
+use std::collections::BTreeMap;
+
+use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, ReadReport, Scanned, WriteReport};
+use kvsim::{Key, Version};
+
+#[derive(Default)]
+pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
+
+impl Backend for MapBackend {
+    type Pending = Option<OpReport>;
+    type Job = ();
+
+    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+        let key = request.key.bytes().to_vec();
+        Ok(Some(match request.action {
+            KeyAction::Get => {
+                OpReport::Read(ReadReport { value: self.0.get(&key).cloned(), key, ..Default::default() })
+            }
+            KeyAction::Put(value) => written(&request.key, self.0.insert(key, value).is_some()),
+            KeyAction::Delete => written(&request.key, self.0.remove(&key).is_some()),
+        }))
+    }
+
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
+        pending.take().map(Ok)
+    }
+
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        Ok(Scanned { found: self.0.keys().cloned().collect(), skipped: Vec::new() })
+    }
+}
+
+fn written(key: &Key, existed: bool) -> OpReport {
+    OpReport::Written(WriteReport { existed, ..WriteReport::new(key, Version::ZERO) })
+}
