@@ -59,6 +59,9 @@
 //!
 //! With `default-features = false` there are only the store and the ring, with few dependencies.
 
+// Tests may be long.
+#![cfg_attr(not(test), warn(clippy::too_many_lines))]
+
 pub mod api;
 #[cfg(feature = "cli")]
 pub mod cluster;

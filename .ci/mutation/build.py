@@ -69,7 +69,7 @@ def content_in_copy(path, mutants):
     content = planted.source(path)
     if path == Path("src/lib.rs"):
         # Before all other modules, because they use its macro.
-        content = content.replace(b"\n\n", b"\n\n#[macro_use]\npub mod planted;\n", 1)
+        content = content.replace(b"\npub mod ", b"\n#[macro_use]\npub mod planted;\npub mod ", 1)
         content += LIBRARY_END.encode()
     if path == Path("src/tools/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.
