@@ -37,9 +37,12 @@ impl Query {
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, UsageError> {
-        let wrong =
-            |text: &str| self.error(format!("{flag} '{}' is not {expected}", escape::abbreviated(text.as_bytes())));
-        self.text(flag).map(|text| parse(text).ok_or_else(|| wrong(text))).transpose()
+        let Some(text) = self.text(flag) else { return Ok(None) };
+        let Some(value) = parse(text) else {
+            let typed = escape::abbreviated(text.as_bytes());
+            return Err(self.error(format!("{flag} '{typed}' is not {expected}"), self.usual_hint()));
+        };
+        Ok(Some(value))
     }
 
     /// Reads a whole number: `5000`, `5k`, `10M`.
@@ -52,7 +55,7 @@ impl Query {
     pub fn counts(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<Vec<u64>>, UsageError> {
         let expected = format!("a whole number {}, or up to {MAX_LIST} of them separated by commas", from_to(&range));
         self.value(flag, &expected, |text| {
-            // 1,024 is no list.
+            // Without the rule against a leading zero, `1,024` would be read as the list of 1 and 24.
             let count = |text: &str| units::count(text).filter(|count| range.contains(count) && !text.starts_with('0'));
             let mut counts = text.split(',').map(count).collect::<Option<Vec<_>>>()?;
             counts.sort_unstable();
@@ -64,24 +67,28 @@ impl Query {
     /// Reads a percentage as a number from 0 to 1.
     pub fn share(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, "a percentage (5%, 0.1%)", |text| {
-            units::percent(text).or((text == "0").then_some(0.0)).map(|percent| percent / 100.0)
+            // Zero is the only number that means the same with and without the percent sign.
+            let percent = if text == "0" { 0.0 } else { units::percent(text)? };
+            Some(percent / 100.0)
         })
     }
 
     /// Reads a duration in milliseconds, which is the unit where none is given.
     pub fn milliseconds(&self, flag: &str) -> Result<Option<f64>, UsageError> {
         self.value(flag, units::DURATION_FORM, |text| {
-            units::duration(text).or_else(|| units::duration(&format!("{text}ms"))).map(|time| time.0 as f64 / 1_000.0)
+            let time = units::duration(text).or_else(|| units::duration(&format!("{text}ms")))?;
+            Some(time.0 as f64 / 1_000.0)
         })
     }
 
-    /// Returns E401 for this command. A hint may follow the problem after a semicolon.
-    pub fn error(&self, problem: impl Into<String>) -> UsageError {
-        let command = self.spec.name;
-        let text: String = problem.into();
-        let usual = format!("kvsim {command} --help explains the flags");
-        let (problem, hint) = text.rsplit_once("; ").unwrap_or((&text, &usual));
-        UsageError::BadQuery { command, problem: problem.to_owned(), hint: hint.to_owned() }
+    /// Returns E401 for this command. `problem` says what is wrong, and `hint` what to do.
+    pub fn error(&self, problem: impl Into<String>, hint: impl Into<String>) -> UsageError {
+        UsageError::BadQuery { command: self.spec.name, problem: problem.into(), hint: hint.into() }
+    }
+
+    /// Returns the hint for an error that has no better one: it points to the command's help.
+    pub fn usual_hint(&self) -> String {
+        format!("kvsim {} --help explains the flags", self.spec.name)
     }
 }
 

@@ -47,9 +47,9 @@ impl<'a> QueryContext<'a> {
         Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
     }
 
-    /// Returns E401. A hint may follow the problem after a semicolon.
-    fn refuse<T>(&self, problem: impl Into<String>) -> Result<T, CommandError> {
-        Err(self.query.error(problem).into())
+    /// Returns E401. `problem` says what is wrong, and `hint` what to do.
+    fn refuse<T>(&self, problem: impl Into<String>, hint: impl Into<String>) -> Result<T, CommandError> {
+        Err(self.query.error(problem, hint).into())
     }
 }
 

@@ -134,7 +134,7 @@ fn read_layouts(context: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageErro
 
     let Some(weights) = weights else { return Ok(layouts) };
     if weights.len() > layouts[0].len() {
-        return Err(query.error("there are more weights than nodes; raise --nodes"));
+        return Err(query.error("there are more weights than nodes", "raise --nodes"));
     }
     for layout in &mut layouts {
         // The flag replaces all weights of the session, also those of the nodes that its list does not reach.
@@ -166,8 +166,8 @@ fn build_cases<'a>(
         }
     }
     if tokens > 2 * MAX_TOKENS {
-        let problem = format!("all rings together have at most {} tokens; use fewer --vnodes", grouped(2 * MAX_TOKENS));
-        return context.refuse(problem);
+        let problem = format!("all rings together have at most {} tokens", grouped(2 * MAX_TOKENS));
+        return context.refuse(problem, "use fewer --vnodes");
     }
 
     context.pool.map("placements", cases.len(), |index| {

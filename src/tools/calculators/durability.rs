@@ -165,7 +165,7 @@ impl FailureModel {
             })
         };
         if copying.is_some_and(|seconds| seconds > MAX_SECONDS) {
-            return context.refuse("a repair would copy for more than 30 days; raise --bandwidth or lower --data");
+            return context.refuse("a repair would copy for more than 30 days", "raise --bandwidth or lower --data");
         }
 
         context.pool.check()?;

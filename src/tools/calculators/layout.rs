@@ -28,7 +28,7 @@ impl NodeLayout {
             return Ok(NodeLayout::numbered(count.unwrap_or(default)));
         };
         if cluster.ring_members().is_empty() {
-            return Err(context.query.error("the cluster has no nodes; describe one with --nodes 12"));
+            return Err(context.query.error("the cluster has no nodes", "describe one with --nodes 12"));
         }
 
         // A member has no weight, but its virtual nodes are in proportion to it.
@@ -95,8 +95,8 @@ impl NodeLayout {
                 UsageError::check_weight(*weight, *vnodes as u16)?;
             }
             if self.tokens(*vnodes).sum::<u64>() > MAX_TOKENS {
-                let problem = format!("a ring has at most {} tokens; use fewer --vnodes", grouped(MAX_TOKENS));
-                return Err(context.query.error(problem));
+                let problem = format!("a ring has at most {} tokens", grouped(MAX_TOKENS));
+                return Err(context.query.error(problem, "use fewer --vnodes"));
             }
             Ok(())
         };

@@ -29,7 +29,7 @@ impl ChoiceLimits {
         let stale = query.share("--stale")?;
         // A limit must stand for at least ten trials. The bound is just below 10, to allow for rounding.
         if stale.is_some_and(|stale| stale > 0.0 && stale * (trials as f64) < 9.999) {
-            return Err(query.error("there are too few trials for this --stale; raise --trials or use --stale 0%"));
+            return Err(query.error("there are too few trials for this --stale", "raise --trials or use --stale 0%"));
         }
 
         let survive = query.count("--survive", 0..=(MAX_REPLICAS as u64 - 1) / 2)?;

@@ -29,11 +29,11 @@ pub fn add(
     findings: &mut Findings,
 ) -> Result<(), CommandError> {
     if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
-        return context.refuse(format!("a cluster has at most {MAX_COPIES} replicas; remove --measure"));
+        return context.refuse(format!("a cluster has at most {MAX_COPIES} replicas"), "remove --measure");
     }
     let slowest = rows.iter().flat_map(|row| [row.read, row.write]).map(|times| times.quantile(0.999));
     if slowest.chain(within).any(|ms| ms > MAX_MS) {
-        return context.refuse("--measure supports times up to 10 s; use shorter times or remove --measure");
+        return context.refuse("--measure supports times up to 10 s", "use shorter times or remove --measure");
     }
 
     // Without --within, the later read comes when half of the stalest row's stale reads have become fresh.

@@ -182,7 +182,7 @@ impl DescribedChange {
         let joins = match query.arguments.first().and_then(|word| grammar::find(word)).map(|spec| spec.name) {
             Some("addnode") => true,
             Some("removenode") => false,
-            _ => return context.refuse("the change must be addnode or removenode"),
+            _ => return context.refuse("the change must be addnode or removenode", query.usual_hint()),
         };
         let ids = &query.arguments[1..];
         let count = query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?;
@@ -194,18 +194,19 @@ impl DescribedChange {
         for id in ids {
             check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
-                return context.refuse(format!("node '{id}' already exists; choose another name"));
+                return context.refuse(format!("node '{id}' already exists"), "choose another name");
             } else if !joins && !layout.labels.contains(&id.as_str().into()) {
-                return context.refuse(format!("node '{id}' does not exist; name one, such as {}", layout.labels[0]));
+                let hint = format!("name one, such as {}", layout.labels[0]);
+                return context.refuse(format!("node '{id}' does not exist"), hint);
             }
         }
         if joins {
             if ids.len() > 1 {
-                return context.refuse("only one node can join at a time");
+                return context.refuse("only one node can join at a time", query.usual_hint());
             }
             layout = layout.with(ids.first().cloned(), weight.unwrap_or(1.0));
         } else if weight.is_some() {
-            return context.refuse("--weight applies only to addnode");
+            return context.refuse("--weight applies only to addnode", query.usual_hint());
         }
 
         // Without a name, the last node changes. For a join, that is the node which was just added.
@@ -215,7 +216,7 @@ impl DescribedChange {
         };
         let changed: Vec<_> = (0..layout.len()).filter(is_changed).map(|node| NodeId(node as u32)).collect();
         if changed.len() == layout.len() {
-            return context.refuse("no node would be left; keep at least one");
+            return context.refuse("no node would be left", "keep at least one");
         }
 
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
@@ -313,7 +314,7 @@ impl DataVolume {
 
         let keys = cluster.key_sizes()?;
         if keys.is_empty() {
-            return context.refuse("the cluster holds no keys; describe its data with --data 2TB");
+            return context.refuse("the cluster holds no keys", "describe its data with --data 2TB");
         }
         Ok(DataVolume::Keys(keys))
     }

@@ -22,7 +22,7 @@ impl Pool {
         let count = query.count("--threads", 1..=256)?.unwrap_or(0) as usize;
         let threads = rayon::ThreadPoolBuilder::new().num_threads(count).build();
         let threads =
-            threads.map_err(|error| query.error(format!("cannot start threads: {error}; try --threads 1")))?;
+            threads.map_err(|error| query.error(format!("cannot start threads: {error}"), "try --threads 1"))?;
         Ok(Pool { command: query.spec.name, threads, interrupt })
     }
 

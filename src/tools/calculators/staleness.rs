@@ -84,7 +84,7 @@ impl ReadStrategy {
         match given {
             // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
             None | Some(ReadStrategy::All) => Ok(ReadStrategy::All),
-            Some(_) => Err(query.error("--measure checks only --reads all; remove --measure or --reads")),
+            Some(_) => Err(query.error("--measure checks only --reads all", "remove --measure or --reads")),
         }
     }
 
@@ -126,7 +126,7 @@ impl StalenessModel {
         let presets = format!("one of {}", Delays::PRESETS.join(", "));
         let preset = query.value("--preset", &presets, |name| Delays::preset(&name.to_ascii_lowercase()))?;
         if ["--preset", "--latency", "--round-trips"].iter().filter(|flag| query.has(flag)).count() > 1 {
-            return Err(query.error("--preset, --latency and --round-trips cannot be combined; give one").into());
+            return Err(query.error("--preset, --latency and --round-trips cannot be combined", "give one").into());
         }
 
         let (mut delays, mut name) = if let Some((delays, name)) = preset.zip(query.text("--preset")) {
@@ -151,7 +151,8 @@ impl StalenessModel {
             for word in text.split_whitespace() {
                 let Some((prefix, delay)) = unset.extract_if(.., |(prefix, _)| word.starts_with(*prefix)).next() else {
                     return context.refuse(
-                        "--delays takes w=, a=, r= and s=, each once; for example --delays 'w=exp:0.2 r=const:1'",
+                        "--delays takes w=, a=, r= and s=, each once",
+                        "for example --delays 'w=exp:0.2 r=const:1'",
                     );
                 };
                 *delay = read_latency(query, &word[prefix.len()..])?;
@@ -236,7 +237,7 @@ fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
     latency::read(spec).map_err(|error| match error {
         CommandError::Usage(UsageError::BadLatency { typed, at, expected }) => {
             let hint = "for example uniform:1,3, or file:times.txt for measured times";
-            query.error(format!("'{typed}' is invalid at character {at}: expected {expected}; {hint}")).into()
+            query.error(format!("'{typed}' is invalid at character {at}: expected {expected}"), hint).into()
         }
         CommandError::File { path, problem, remedy, .. } => {
             CommandError::File { path, problem, changed: "nothing was computed".to_owned(), remedy }

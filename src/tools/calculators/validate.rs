@@ -45,7 +45,7 @@ fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     }
     if claims.is_empty() {
         let names: Vec<_> = SOURCES.iter().map(|(name, _)| *name).collect();
-        return context.refuse(format!("unknown source; choose one of {}", names.join(", ")));
+        return context.refuse("unknown source", format!("choose one of {}", names.join(", ")));
     }
     Ok(claims)
 }

@@ -48,7 +48,7 @@ impl KeySource {
             }
         };
         if zipf.is_some() {
-            return Err(query.error("--zipf needs a number of keys; in a file, repeat the popular keys").into());
+            return Err(query.error("--zipf needs a number of keys", "in a file, repeat the popular keys").into());
         }
         Ok(Some(own))
     }
@@ -99,7 +99,7 @@ impl KeySource {
             KeySource::Session(hashes) => add_hashes(hashes)?,
         };
         if count == 0 {
-            return context.refuse("there are no keys to count; try --keys 1M");
+            return context.refuse("there are no keys to count", "try --keys 1M");
         }
 
         let totals = totals.into_iter().map(|totals| totals.into_inner().unwrap_or_else(PoisonError::into_inner));
