@@ -63,7 +63,12 @@ impl Latency {
 
     /// Parses any description but `file:`.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
-        text.strip_prefix("mix:").map_or_else(|| parse_shape(text), parse_mix).map_err(|(part, expected)| {
+        let parsed = match text.strip_prefix("mix:") {
+            Some(parts) => parse_mix(parts),
+            None => parse_shape(text),
+        };
+        parsed.map_err(|(part, expected)| {
+            // The wrong part is a slice of `text`, so its address gives its position.
             let offset = part.as_ptr().addr() - text.as_ptr().addr();
             LatencyParseError { at: text[..offset].chars().count() + 1, expected }
         })
@@ -81,6 +86,7 @@ impl Latency {
             // The cast drops a fraction of a microsecond.
             times.push((ms * US) as u64);
         }
+
         if times.is_empty() {
             return Err(LatencyParseError { at: 1, expected: "at least one line with a number of milliseconds" });
         }
@@ -104,12 +110,14 @@ impl Latency {
             Latency::Pareto { least, alpha } => least * libm::exp(-libm::log(1.0 - rng.unit()) / alpha) * US,
             Latency::Mix(parts) => {
                 let mut left = rng.unit() * 100.0;
-                let chosen = parts.iter().find(|(percent, _)| {
+                for (percent, part) in parts {
                     left -= percent;
-                    left < 0.0
-                });
+                    if left < 0.0 {
+                        return part.sample_us(rng);
+                    }
+                }
                 // The percentages may add up to a little less than 100.
-                chosen.or(parts.last()).map_or(0.0, |(_, part)| part.sample_us(rng))
+                parts.last().map_or(0.0, |(_, part)| part.sample_us(rng))
             }
             Latency::Measured { times, .. } => {
                 times.get(rng.below(times.len() as u64) as usize).copied().unwrap_or_default() as f64
@@ -151,6 +159,7 @@ fn parse_mix(text: &str) -> LatencyResult<'_, Latency> {
         }
         parts.push((percent, parse_shape(shape)?));
     }
+
     let error = parts.iter().map(|(percent, _)| percent).sum::<f64>() - 100.0;
     if error.abs() > MAX_ROUNDING { Err((text, "percentages that add up to 100")) } else { Ok(Latency::Mix(parts)) }
 }
@@ -170,6 +179,7 @@ fn parse_shape(text: &str) -> LatencyResult<'_, Latency> {
             let least = parse_ms(least, MIN_POSITIVE, POSITIVE)?;
             Latency::Pareto { least, alpha: parse_number(alpha, MIN_POSITIVE..=MAX_MS, POSITIVE)? }
         }
+        // A time alone stands for `const:`.
         _ => Latency::Constant { ms: parse_ms(text, 0.0, SHAPES)? },
     })
 }
@@ -180,15 +190,18 @@ fn split_pair<'a>(text: &'a str, separator: char, expected: &'static str) -> Lat
 
 /// Parses a time of at least `min` milliseconds. Without a unit the number is in milliseconds.
 fn parse_ms<'a>(text: &'a str, min: f64, expected: &'static str) -> LatencyResult<'a, f64> {
+    // "s" comes last, because the other two units end with it.
     let mut units = [("us", 1.0), ("ms", US), ("s", US * US)].into_iter();
     let with_unit = units.find_map(|(unit, us)| Some((text.strip_suffix(unit)?.trim_end(), us)));
     let Some((number, us)) = with_unit else { return parse_number(text, min..=MAX_MS, expected) };
+
     let ms = parse_number(number, 0.0..=f64::MAX, expected)? * us / US;
     if (min..=MAX_MS).contains(&ms) { Ok(ms) } else { Err((text, expected)) }
 }
 
 /// Parses a decimal number without sign or exponent.
 fn parse_number<'a>(text: &'a str, range: RangeInclusive<f64>, expected: &'static str) -> LatencyResult<'a, f64> {
+    // The parser of `f64` also accepts signs, exponents, "inf" and "NaN".
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     text.parse().ok().filter(|number| is_plain && range.contains(number)).ok_or((text, expected))
 }

@@ -58,41 +58,60 @@ impl MoveTracker {
     fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
         let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
         let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
-        let (old, new, keys) = (MemberSet::new(before, copies), MemberSet::new(after, copies), &stored.keys);
+        let old = MemberSet::new(before, copies);
+        let new = MemberSet::new(after, copies);
+        let keys = &stored.keys;
+
         let mut moved_keys = 0;
         let mut minimum = 0;
         for key in keys {
-            let (was, is) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
-            moved_keys += u64::from(!was.same_set(&is));
-            minimum += is.without(&was).len() as u64;
+            let old_owners = old.ring.owners(key.token());
+            let new_owners = new.ring.owners(key.token());
+            moved_keys += u64::from(!old_owners.same_set(&new_owners));
+            minimum += new_owners.without(&old_owners).len() as u64;
         }
+
+        // The report names all moved keys or none. One key more than the limit shows that there are too many.
         let gains_replica =
             |key: &&Key| !new.ring.owners(key.token()).without(&old.ring.owners(key.token())).is_empty();
         let mut named_keys: Vec<Vec<u8>> =
             keys.iter().filter(gains_replica).take(NAMED_KEYS + 1).map(|key| key.bytes().to_vec()).collect();
         named_keys.sort_unstable();
+
         let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
         // With no more nodes than copies, every node holds every key, whatever its weight.
         let all_hold_all = larger.len() <= usize::from(copies);
-        let fair_share = match all_hold_all {
-            true => members.len() as f64 / larger.len() as f64,
-            false => f64::from(tokens(&members)) / f64::from(tokens(larger)),
+        let fair_share = if all_hold_all {
+            members.len() as f64 / larger.len() as f64
+        } else {
+            f64::from(tokens(&members)) / f64::from(tokens(larger))
         };
         let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
+
+        let copies_before: u64 = stored.copies.values().sum();
+        let copies_after = (keys.len() * after.len().min(copies.into())) as u64;
         let expected = RingChangeReport {
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
             moved_keys,
             named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
             minimum,
-            copies: stored.copies.values().sum::<u64>().max((keys.len() * after.len().min(copies.into())) as u64),
+            copies: copies_before.max(copies_after),
             fair_share,
             modulo_moved: old.modulo_moves(&new, keys),
             new_primaries: placement_matters.then(|| old.new_primaries(&new, keys)),
             ..RingChangeReport::default()
         };
-        let (between_others, caught_up, expired) = Default::default();
-        MoveTracker { before: old, after: new, members, expected, between_others, caught_up, expired }
+
+        MoveTracker {
+            before: old,
+            after: new,
+            members,
+            expected,
+            between_others: BTreeSet::new(),
+            caught_up: BTreeSet::new(),
+            expired: BTreeSet::new(),
+        }
     }
 
     /// Observes a request that the change sends to the node `to`.
@@ -103,7 +122,10 @@ impl MoveTracker {
                 self.expired.insert((key.clone(), to));
                 continue;
             }
-            let (old, new) = (self.before.ring.owners(key.token()), self.after.ring.owners(key.token()));
+
+            let old = self.before.ring.owners(key.token());
+            let new = self.after.ring.owners(key.token());
+            // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica of the key.
             let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
             if new.contains(to) && old.contains(to) {
                 self.caught_up.insert((key.clone(), to));
@@ -123,10 +145,13 @@ impl MoveTracker {
         took: Time,
     ) -> RingChangeReport {
         let mut report = self.with_transfers(pairs, topology.epoch());
-        (report.took, report.lost_keys) = (took, lost.len() as u64);
+        report.took = took;
+        report.lost_keys = lost.len() as u64;
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
+
         let expired = report.copied.min(self.expired.len() as u64);
         report.copied -= expired;
+
         let copies: u64 = stored.copies.values().sum();
         if copies > report.copies {
             // Clients have added keys. The figures stand side by side, so all of them must count the same keys.
@@ -134,20 +159,26 @@ impl MoveTracker {
             report.modulo_moved = self.before.modulo_moves(&self.after, &stored.keys);
             report.new_primaries = report.new_primaries.map(|_| self.before.new_primaries(&self.after, &stored.keys));
         }
+
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         if !lost.is_empty() {
             let named: Vec<String> = report.lost.iter().map(|key| key.escape_ascii().to_string()).collect();
             let rest =
                 if lost.len() > NAMED_KEYS { format!(" and {} more", lost.len() - NAMED_KEYS) } else { "".into() };
-            let (nodes, keys) = (report.nodes.join(", "), counted(lost.len(), "key", "keys"));
+            let nodes = report.nodes.join(", ");
+            let keys = counted(lost.len(), "key", "keys");
             report.notes.push(format!("lost with {nodes}: the newest version of {keys} ({}{rest})", named.join(", ")));
         }
-        let (wanted, members) = (usize::from(topology.record().copies), &topology.record().members);
-        if (1..wanted).contains(&members.len()) && members.iter().all(|member| !self.members.contains(member)) {
-            report
-                .notes
-                .push(format!("each key has only {}, not {wanted}", counted(members.len(), "replica", "replicas")));
+
+        let wanted = usize::from(topology.record().copies);
+        let members = &topology.record().members;
+        let is_removal = members.iter().all(|member| !self.members.contains(member));
+        if is_removal && (1..wanted).contains(&members.len()) {
+            let replicas = counted(members.len(), "replica", "replicas");
+            report.notes.push(format!("each key has only {replicas}, not {wanted}"));
         }
+
+        // The remaining notes explain why the number of copies that moved differs from the minimum.
         if expired > 0 {
             let values = counted(expired as usize, "expired value was", "expired values were");
             report.notes.push(format!("{values} sent too, but not counted as moved"));
@@ -164,7 +195,8 @@ impl MoveTracker {
     }
 
     fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
-        let (copied, between_others) = (pairs.iter().map(|pair| pair.keys).sum(), self.between_others.len() as u64);
+        let copied = pairs.iter().map(|pair| pair.keys).sum();
+        let between_others = self.between_others.len() as u64;
         RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
     }
 }
@@ -180,7 +212,8 @@ struct MemberSet {
 
 impl MemberSet {
     fn new(members: &[Member], copies: u8) -> MemberSet {
-        let (ring, mut members) = (NaiveRing::new(members, copies), members.to_vec());
+        let ring = NaiveRing::new(members, copies);
+        let mut members = members.to_vec();
         members.sort_by(|one, other| one.label.cmp(&other.label));
         MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
     }
@@ -218,11 +251,16 @@ impl RingPlan {
         value_of: ValueOf<'_>,
     ) -> Result<RingPlan, Error> {
         let Some(tracker) = MoveTracker::open(topology, change, stored) else { unreachable!("nodes join or leave") };
-        let (before, joins) = (&topology.record().members, matches!(change, Change::Add(_)));
-        let all: Vec<&Member> = before.iter().chain(tracker.members.iter().filter(|_| joins)).collect();
+        let joins = matches!(change, Change::Add(_));
+        let before = &topology.record().members;
+        let mut all: Vec<&Member> = before.iter().collect();
+        if joins {
+            all.extend(&tracker.members);
+        }
         let after: Vec<Member> =
-            all.iter().copied().filter(|it| joins || !tracker.members.contains(it)).cloned().collect();
+            all.iter().copied().filter(|member| joins || !tracker.members.contains(member)).cloned().collect();
         let ring = Ring::new(&after, topology.record().copies);
+
         let mut moved = TransferStats::default();
         for key in &stored.keys {
             for (donor, receiver) in transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up) {
@@ -231,20 +269,30 @@ impl RingPlan {
                 pair.bytes += value_of(donor, key)?.map_or(0, |value| (key.bytes().len() + value.len()) as u64);
             }
         }
-        let label = |id| all.iter().find(|member| member.id == id).map_or_else(String::new, |it| it.label.to_string());
-        let shares = [topology.ring(), &ring].map(primary_shares);
+
+        let shares_before = primary_shares(topology.ring());
+        let shares_after = primary_shares(&ring);
         let members = all.iter().map(|member| {
-            let status = match (before.contains(member), after.contains(member)) {
-                (false, _) => "joining",
-                (_, false) => "leaving",
-                _ if !is_up(member.id) => "down",
-                _ => "valid",
+            let status = if !before.contains(member) {
+                "joining"
+            } else if !after.contains(member) {
+                "leaving"
+            } else if !is_up(member.id) {
+                "down"
+            } else {
+                "valid"
             };
-            let [ring, pending] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            let ring = shares_before.get(&member.id).copied().unwrap_or_default();
+            let pending = shares_after.get(&member.id).copied().unwrap_or_default();
             PlannedMember { id: member.label.to_string(), status, ring, pending }
         });
         let mut members: Vec<PlannedMember> = members.collect();
         members.sort_by(|one, other| one.id.cmp(&other.id));
+
+        let label = |id: NodeId| {
+            let member = all.iter().find(|member| member.id == id);
+            member.map_or_else(String::new, |member| member.label.to_string())
+        };
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
             balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
         };
@@ -276,9 +324,11 @@ impl RingPlan {
     fn busiest(&self, node: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
         let mut traffic: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for pair in &self.change.pairs {
-            let sum = traffic.entry(node(pair)).or_default();
-            *sum = (sum.0 + pair.bytes, sum.1 + pair.keys);
+            let (bytes, keys) = traffic.entry(node(pair)).or_default();
+            *bytes += pair.bytes;
+            *keys += pair.keys;
         }
+
         // `max_by_key` returns the last of equal elements.
         let (id, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
         Some(PlannedTraffic { id: id.to_owned(), keys, bytes })
@@ -290,7 +340,9 @@ impl RingPlan {
 /// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
 /// first of them counts as the donor.
 pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
-    let (losers, gainers, up) = (old.without(new), new.without(old), |node: &&NodeId| is_up(**node));
+    let losers = old.without(new);
+    let gainers = new.without(old);
+    let up = |node: &&NodeId| is_up(**node);
     let donor = |nth: usize| losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min());
     gainers.as_slice().iter().enumerate().filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer))).collect()
 }
@@ -298,8 +350,11 @@ pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool)
 impl PairReport {
     /// Lists the data that each donor sent to each receiver, with the nodes' labels.
     pub fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
-        let pairs = moved.pairs.iter().map(|(&(from, to), pair)| (label(from), label(to), pair));
-        pairs.map(|(from, to, pair)| PairReport { from, to, keys: pair.keys, bytes: pair.bytes }).collect()
+        let mut reports = Vec::new();
+        for (&(from, to), pair) in &moved.pairs {
+            reports.push(PairReport { from: label(from), to: label(to), keys: pair.keys, bytes: pair.bytes });
+        }
+        reports
     }
 }
 

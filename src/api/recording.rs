@@ -321,6 +321,7 @@ pub struct ShortValue(Value);
 impl ShortValue {
     /// Keeps the beginning of `value`.
     pub fn text(value: &Value) -> AsText<ShortValue> {
+        // One byte more than is shown lets `write_short` see that the value goes on.
         AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
     }
 }
@@ -332,8 +333,11 @@ impl fmt::Display for ShortValue {
 }
 
 fn write_short(f: &mut fmt::Formatter<'_>, bytes: &[u8]) -> fmt::Result {
+    // The cut must not split a UTF-8 character. One has up to three continuation bytes, each of the form 10xxxxxx.
     let is_inside_char = |at: &usize| bytes.get(*at).is_some_and(|byte| byte & 0xc0 == 0x80);
     let end = (MAX_TEXT - 3..=MAX_TEXT).rev().find(|at| !is_inside_char(at)).unwrap_or(MAX_TEXT);
+
+    // Backslashes are doubled, so that they cannot be taken for the start of an escape.
     let parts = bytes.get(..end).unwrap_or(bytes).split(|byte| *byte == b'\\');
     f.write_str(&parts.map(escape::escaped).collect::<Vec<_>>().join("\\\\"))?;
     f.write_str(if bytes.len() > MAX_TEXT { ".." } else { "" })
@@ -355,9 +359,13 @@ pub fn network_event(faults: &[Fault]) -> RecordedEvent {
 /// Returns the event that counts a node's keys, log bytes and hints.
 pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEvent {
     let stats = node.replica().store().stats();
-    let mut hints = BTreeMap::new();
-    node.hints().iter().for_each(|(target, _)| *hints.entry(target).or_default() += 1);
+
+    let mut hints: BTreeMap<NodeId, u64> = BTreeMap::new();
+    for (target, _) in node.hints().iter() {
+        *hints.entry(target).or_default() += 1;
+    }
     let hints = Some(hints.into_iter().map(|(target, count)| (label(target), count)).collect());
+
     RecordedEvent::Figures { node: label(node.id()), keys: stats.keys, log_bytes: stats.log_bytes, hints }
 }
 
@@ -366,6 +374,7 @@ pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeV
     let agent = node.agent();
     let members_in = |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
     let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
-    let (suspects, dead) = (labels(MemberState::Suspect), labels(MemberState::Down));
+    let suspects = labels(MemberState::Suspect);
+    let dead = labels(MemberState::Down);
     NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
 }

@@ -29,20 +29,27 @@ impl StatsReport {
         ring: &Ring,
         operations: OperationCounts,
     ) -> StatsReport {
-        let (all, primaries) = (stored.keys.len() as u64, copies_by_node(&stored.keys, ring, 1));
-        let counted = |(id, node)| {
-            let [keys, primaries] = [&stored.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
+        let all = stored.keys.len() as u64;
+        let primaries_by_node = copies_by_node(&stored.keys, ring, 1);
+        let counted = |(id, node): (NodeId, NodeReport)| {
+            let keys = stored.copies.get(&id).copied().unwrap_or(0);
+            let primaries = primaries_by_node.get(&id).copied().unwrap_or(0);
             NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
         };
+
         let nodes: Vec<_> = nodes.collect();
         let down_ids: Vec<NodeId> = nodes.iter().filter(|(_, node)| node.state == "down").map(|(id, _)| *id).collect();
         let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
+
+        // The balance is in keys per token, so a node without tokens is left out.
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
+
         let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
         let is_down = |id: &NodeId| down_ids.contains(id);
         let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
+
         let uncounted = if is_partial {
             "copies and the keys without a live replica are not counted"
         } else {
@@ -53,6 +60,7 @@ impl StatsReport {
             let until = "none is purged until all nodes are up, or the dead nodes are removed";
             notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
         }
+
         let copies = nodes.iter().map(|node| node.keys).sum();
         StatsReport { keys: all, is_partial, copies, nodes, cv, max_over_mean, operations, notes }
     }
@@ -62,14 +70,13 @@ impl NodeReport {
     /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
     pub fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
-        let (cache_hits, cache_misses, log_bytes) = (stats.hits, stats.misses, stats.log_bytes);
         NodeReport {
             id,
             state,
             tokens,
-            cache_hits,
-            cache_misses,
-            log_bytes,
+            cache_hits: stats.hits,
+            cache_misses: stats.misses,
+            log_bytes: stats.log_bytes,
             tombstones: stats.tombstones,
             ..NodeReport::default()
         }
@@ -86,6 +93,7 @@ impl ReplicaCopy {
             Some(Some(entry)) if entry.visible(now).is_none() => CopyState::Expired,
             Some(Some(_)) => CopyState::Stored,
         };
+
         let entry = found.flatten();
         let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
         ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version) }
@@ -116,13 +124,16 @@ impl StatusReport {
 impl RingReport {
     /// Reports the ring of these members. O(tokens).
     pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
-        let shares = [primary_shares(ring), shares(ring, usize::MAX)];
+        let as_primary = primary_shares(ring);
+        let as_replica = shares(ring, usize::MAX);
         let owners = members.iter().map(|member| {
-            let [primary, effective] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            let primary = as_primary.get(&member.id).copied().unwrap_or_default();
+            let effective = as_replica.get(&member.id).copied().unwrap_or_default();
             OwnerReport { id: member.label.to_string(), tokens: member.vnodes, primary, effective }
         });
         let mut owners: Vec<OwnerReport> = owners.collect();
         owners.sort_by(|one, other| one.id.cmp(&other.id));
+
         let labels: BTreeMap<NodeId, &str> = members.iter().map(|member| (member.id, &*member.label)).collect();
         let replicas = |token| ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()));
         let tokens =
@@ -135,8 +146,10 @@ impl Placement {
     /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
     pub fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
+        // The ring is a circle: a key behind the last token belongs to the first.
         let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
         let (token, _) = owner.ok_or(Error::NoNodes)?;
+
         let labels = topology.replicas(key.token()).as_slice().iter().filter_map(|node| topology.label(*node));
         Ok(Placement { hash: key.token().0, token: token.0, replicas: labels.map(|label| label.to_string()).collect() })
     }
@@ -160,8 +173,11 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
 pub fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {
+        // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64 holds.
         let span = u128::from(range.last.0 - range.first.0) + 1;
-        owners.as_slice().iter().take(copies).for_each(|node| *hashes.entry(*node).or_default() += span);
+        for node in owners.as_slice().iter().take(copies) {
+            *hashes.entry(*node).or_default() += span;
+        }
     }
     hashes.into_iter().map(|(node, span)| (node, span as f64 / (1u128 << 64) as f64)).collect()
 }
@@ -181,6 +197,8 @@ pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
     let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
     let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
     let max = loads.iter().copied().fold(0.0, f64::max);
+
+    // Without nodes or without keys, both ratios would divide by zero.
     if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
 }
 

@@ -159,18 +159,25 @@ impl Cluster {
     fn launch(&mut self, command: AdminCommand) -> Result<(), Error> {
         let mut job = self.start_admin(command)?;
         self.run_until(|cluster| cluster.poll_running(&mut job))?;
-        if job.has_ended() {
-            job.end.into_iter().for_each(|end| self.changes.deliver(None, end));
+
+        // The job is dropped here. If its change has ended already, the result is left for `take_ring_change`.
+        if job.has_ended()
+            && let Some(end) = job.end
+        {
+            self.changes.deliver(None, end);
         }
         Ok(())
     }
 
     /// Validates a command and does the part of it that takes no time.
     pub(crate) fn start_admin(&mut self, command: AdminCommand) -> Result<AdminJob, Error> {
+        // A restart stays possible on full disks, because only a restart makes a stopped log take writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
             self.check_room()?;
         }
-        let (mut state, mut end) = (AdminState::Queued, None);
+
+        let mut state = AdminState::Queued;
+        let mut end = None;
         let work = match command {
             AdminCommand::AddNode { label, weight, via } => {
                 let contact = via.map(|via| self.find_coordinator(&via)).transpose()?;
@@ -183,6 +190,7 @@ impl Cluster {
             }
             AdminCommand::RemoveNodes { labels, force } => {
                 let (nodes, change) = self.removal(&labels, force)?;
+                // Without a majority of the voters, no leader can be elected to run the removal.
                 if matches!(change, Change::ForceRemove(_)) && !self.missing_voters().is_empty() {
                     self.check_survivors(&nodes)?;
                     self.appoint_voters()?;
@@ -193,6 +201,7 @@ impl Cluster {
             AdminCommand::Restart { label } => {
                 let (id, report) = self.restart_process(&label)?;
                 self.tell_of_appointment(id);
+
                 let is_current = self.topology_at(id).is_some_and(|own| own.epoch() >= self.topology.epoch());
                 if self.nodes.len() == 1 && !(is_current && self.topology.record().voters.contains(&id)) {
                     // No other node is left to tell it the topology or to make it a voter.
@@ -201,17 +210,24 @@ impl Cluster {
                 }
                 AdminWork::Restart { id, report, tasks_before: 0 }
             }
-            AdminCommand::Repair if self.nodes.is_empty() => return self.check_no_change().and(Err(Error::NoNodes)),
-            AdminCommand::Repair => self.check_ready().map(|()| AdminWork::Repair)?,
+            AdminCommand::Repair => {
+                self.check_ready()?;
+                if self.nodes.is_empty() {
+                    return Err(Error::NoNodes);
+                }
+                AdminWork::Repair
+            }
             AdminCommand::ClearData => {
                 self.check_ready()?;
                 if self.nodes.is_empty() {
+                    // An empty cluster has no data to delete, and no leader to ask.
                     end = Some(ChangeEnd::Data(ChangeOutcome::Complete(TransferStats::default())));
                     state = AdminState::Running;
                 }
                 AdminWork::Clear { keys: 0 }
             }
         };
+
         Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now, submitted: None, end })
     }
 
@@ -222,16 +238,21 @@ impl Cluster {
 
     fn poll_job(&mut self, job: &mut AdminJob) -> Poll<Result<AdminResult, Error>> {
         ready!(self.poll_running(job))?;
+
+        // A restart has submitted no change. It ends when the node has settled.
         if let AdminWork::Restart { id, report, tasks_before } = &mut job.work {
             report.notes.extend(ready!(self.poll_settled(&[*id], *tasks_before, &mut job.timer))?);
             return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
+
         // A job also waits for the tasks that its change has caused, but not for the change of the next job.
         let is_over = job.has_ended() && !matches!(self.changes.running_kind(), Some(ChangeKind::Task(_)));
         let waited = ready!(self.poll_change(&mut job.timer, is_over));
+        // If the job's own change has ended, its result counts, even if the wait for the tasks has failed.
         let Some(end) = job.end.take() else {
             return Poll::Ready(Err(waited.err().unwrap_or_else(|| self.no_leader())));
         };
+
         Poll::Ready(match (end, &job.work) {
             (ChangeEnd::Members(result), AdminWork::Add { .. }) => result.map(AdminResult::Added),
             (ChangeEnd::Members(result), _) => result.map(AdminResult::Removed),
@@ -253,11 +274,14 @@ impl Cluster {
     fn poll_running(&mut self, job: &mut AdminJob) -> Poll<Result<(), Error>> {
         if job.state == AdminState::Electing {
             ready!(self.poll_leader(job.timer.since))?;
-            (job.state, job.timer) = (AdminState::Queued, WaitTimer::new(self.now));
+            job.state = AdminState::Queued;
+            job.timer = WaitTimer::new(self.now);
         }
+
         if job.state == AdminState::Queued {
             job.submitted = ready!(self.poll_submit(&mut job.work, &mut job.timer))?;
-            (job.state, job.timer) = (AdminState::Running, WaitTimer::new(self.now));
+            job.state = AdminState::Running;
+            job.timer = WaitTimer::new(self.now);
         }
         Poll::Ready(Ok(()))
     }
@@ -276,22 +300,29 @@ impl Cluster {
             }
             AdminWork::Add { label, weight, contact } => {
                 let leader = ready!(self.poll_idle_leader(timer))?;
+                // Another job may have changed the ring during the wait, so the command is validated again.
                 let member = self.joiner(label, *weight)?;
+
+                // The named contact may have left meanwhile. Then a serving node replaces it.
                 let contact = contact.filter(|contact| self.nodes.contains_key(contact));
                 let serving = self.ids_where(|_, host| host.is_serving());
                 let contact = contact.or_else(|| serving.into_iter().find(|node| !self.is_known_to_hang(*node)));
+
                 self.create_node(&member, self.empty_topology(), contact)?;
                 (leader, ChangeKind::Add, Change::Add(member))
             }
             AdminWork::Remove { labels, force } => {
                 let leader = ready!(self.poll_idle_leader(timer))?;
                 let (nodes, change) = self.removal(labels, *force)?;
-                nodes.iter().for_each(|node| self.note(self.event_at(*node, "remove")));
+                for node in nodes {
+                    self.note(self.event_at(node, "remove"));
+                }
                 (leader, ChangeKind::Remove { is_forced: matches!(change, Change::ForceRemove(_)) }, change)
             }
             AdminWork::Clear { keys } => {
                 let leader = ready!(self.poll_idle_leader(timer))?;
                 *keys = self.count();
+
                 // The version of the clearing must be above every version issued so far.
                 let newest = self.newest;
                 let before = self.with_node(leader, |node, now| node.version(&Now { newest, ..*now }));
@@ -300,6 +331,7 @@ impl Cluster {
             }
             AdminWork::Repair => (ready!(self.poll_idle_leader(timer))?, ChangeKind::Repair, Change::Repair),
         };
+
         Poll::Ready(Ok(Some(self.begin_change(leader, kind, change))))
     }
 
@@ -317,13 +349,17 @@ impl Cluster {
         if self.nodes.is_empty() {
             return Poll::Ready(Err(Error::NoNodes));
         }
-        let leader = ready!(self.poll_leader(*timer.leaderless_since.get_or_insert(self.now)))?;
+
+        let leaderless_since = *timer.leaderless_since.get_or_insert(self.now);
+        let leader = ready!(self.poll_leader(leaderless_since))?;
         timer.leaderless_since = None;
+
         // The change of an earlier job goes first.
         self.retry_change();
         if self.has_no_change() && self.is_idle(leader) {
             return Poll::Ready(Ok(leader));
         }
+
         if self.may_wait(timer.since) && self.blocked().is_none() {
             Poll::Pending
         } else {
@@ -332,6 +368,7 @@ impl Cluster {
     }
 
     fn may_wait(&self, since: Time) -> bool {
+        // With an empty event queue nothing can change any more, and `run_until` would panic.
         self.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.queue.next_at().is_some()
     }
 
@@ -342,12 +379,18 @@ impl Cluster {
         if is_over {
             return Poll::Ready(Ok(()));
         }
-        self.blocked().map_or(Ok(()), Err)?;
+        if let Some(error) = self.blocked() {
+            return Poll::Ready(Err(error));
+        }
+
+        // The wait for a leader counts from the last time that one ran a change.
+        // Otherwise a long change would time out as soon as it lost its leader.
         if self.ready_leader().is_some() && self.ring_change().is_some() {
             timer.last_led = self.now;
         } else if self.now.since(timer.last_led) > LEADER_TIMEOUT || !self.missing_voters().is_empty() {
             return Poll::Ready(Err(self.no_leader()));
         }
+
         let is_clear = matches!(self.changes.running_kind(), Some(ChangeKind::Clear(_)));
         if self.now.since(timer.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear) {
             return Poll::Ready(Err(Error::ChangeUnfinished { percent: self.change_percent() }));
@@ -359,11 +402,13 @@ impl Cluster {
     fn add_first_node(&mut self, member: Member) -> Result<RingChangeReport, Error> {
         let tracker = self.track(&Change::Add(member.clone()));
         self.create_founders(std::slice::from_ref(&member))?;
+
         // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
         self.changes.term = 0;
         self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
         self.hurry_election();
         self.remove_former_members();
+
         let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
         Ok(self.move_report(&tracker, &TransferStats::default(), &[], self.now))
     }
@@ -373,11 +418,14 @@ impl Cluster {
         check_label(label)?;
         let member = node::admission(&self.topology, label, self.vnodes(weight)?)
             .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+
         // A node that is joining or has just left is no member, but its directory has that name.
-        match self.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
-            Some(twin) => Err(Error::NodeExists { label: twin.label.to_string() }),
-            None => self.check_no_change().map(|()| member),
+        if let Some(twin) = self.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+            return Err(Error::NodeExists { label: twin.label.to_string() });
         }
+
+        self.check_no_change()?;
+        Ok(member)
     }
 
     /// Returns the number of tokens for `weight`, or E401 if it is 0 or too large.
@@ -392,6 +440,7 @@ impl Cluster {
     pub(super) fn removal(&self, labels: &[impl AsRef<str>], force: bool) -> Result<(BTreeSet<NodeId>, Change), Error> {
         let nodes = labels.iter().map(|label| self.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
         self.check_no_change()?;
+
         let first = *nodes.first().ok_or(Error::NoNodes)?;
         let health = |id| self.health_of(id);
         let change = node::removal(&self.topology, &nodes, force, &health, || self.live_keys(first).len() as u64)
@@ -402,8 +451,12 @@ impl Cluster {
     /// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.
     fn check_ready(&self) -> Result<(), Error> {
         self.check_no_change()?;
-        let first = self.nodes.keys().next().filter(|_| self.processes().next().is_none());
-        first.map_or(Ok(()), |first| Err(Error::NodeDown { label: self.label(*first) }))
+
+        let are_all_down = self.processes().next().is_none();
+        if are_all_down && let Some(first) = self.nodes.keys().next() {
+            return Err(Error::NodeDown { label: self.label(*first) });
+        }
+        Ok(())
     }
 
     /// Checks that it is safe to appoint the members outside `gone` as voters.
@@ -413,12 +466,14 @@ impl Cluster {
     fn check_survivors(&self, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
         node::appointment(&self.topology, gone, &|id| self.health_of(id))
             .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+
         let survivors = || self.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
         for id in survivors() {
             let label = self.label(id);
             if self.faults.is_paused(id) {
                 return Err(Error::NodePaused { label });
-            } else if self.log_error(id).is_some() || survivors().any(|other| self.network.is_cut(other, id)) {
+            }
+            if self.log_error(id).is_some() || survivors().any(|other| self.network.is_cut(other, id)) {
                 return Err(Error::ChangeAborted { label });
             }
         }

@@ -7,6 +7,7 @@
 //!
 //! A node that has left the ring stays up until it has answered its clients, so that leaving fails no operation.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
@@ -113,8 +114,12 @@ impl ChangeLog {
 
     /// Gives the end of a change to its job. If none waits, it is left for [`Cluster::take_ring_change`].
     pub(super) fn deliver(&mut self, waiter: ChangeWaiter, end: ChangeEnd) {
-        let sent = if let Some(waiter) = waiter { waiter.send(end) } else { Err(SendError(end)) };
-        if let Err(SendError(ChangeEnd::Members(result))) = sent {
+        let undelivered = match waiter {
+            // Sending fails if the job has been dropped, as after a timeout or an interrupt.
+            Some(waiter) => waiter.send(end).err().map(|SendError(end)| end),
+            None => Some(end),
+        };
+        if let Some(ChangeEnd::Members(result)) = undelivered {
             self.unclaimed = Some(result);
         }
     }
@@ -137,7 +142,7 @@ impl ObservedChange {
 }
 
 impl Cluster {
-    /// Takes the result of the last join or removal that has ended, since the previous call, with no call waiting for it.
+    /// Takes the result of the last join or removal that has ended while no call was waiting for it.
     pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
         self.changes.unclaimed.take()
     }
@@ -146,6 +151,7 @@ impl Cluster {
     pub fn ring_change(&self) -> Option<(&'static str, u8)> {
         let change = self.changes.current()?;
         let machine = self.machine(change);
+
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
         let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
         let percent = machine.map_or(change.percent_before, RingChange::percent);
@@ -154,7 +160,9 @@ impl Cluster {
 
     /// Returns the progress and the purpose of the change in progress.
     pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
-        let ((stage, percent), change) = self.ring_change().zip(self.changes.current())?;
+        let (stage, percent) = self.ring_change()?;
+        let change = self.changes.current()?;
+
         let nodes = self.labels_of(&change.nodes());
         let what = match change.kind {
             ChangeKind::Add => format!("{} joins", nodes.join(", ")),
@@ -197,30 +205,50 @@ impl Cluster {
 
     /// Returns an error if the running change waits only for nodes that the operator has to bring back.
     pub(super) fn blocked(&self) -> Option<Error> {
-        let running @ &ObservedChange { leader, .. } = self.changes.running.as_ref()?;
-        let machine = self.machine(running).filter(|_| !self.faults.is_paused(leader));
+        let running = self.changes.running.as_ref()?;
+        let leader = running.leader;
+
+        // A change whose leader is paused or gone waits for an election, and so for the voters that are missing.
+        let machine = if self.faults.is_paused(leader) { None } else { self.machine(running) };
         let awaited = machine.map_or_else(|| self.missing_voters(), RingChange::waits_for);
+
         let has_failed = |id| self.is_down(id) || self.log_error(id).is_some();
         let is_stuck = |&id: &NodeId| has_failed(id) || self.faults.is_paused(id) || self.are_partitioned(leader, id);
         if awaited.is_empty() || !awaited.iter().all(is_stuck) {
             return None;
         }
-        let diagnose = |&id: &NodeId| match self.label(id) {
-            label if self.is_down(id) => (format!("restart {label}"), (label, "down".into())),
-            label if has_failed(id) => (format!("kill {label}; restart {label}"), (label, self.log_state(id).into())),
-            label if self.faults.is_paused(id) => (format!("resume {label}"), (label, "paused".into())),
-            label => ("heal network".to_owned(), (label, format!("partitioned from {}", self.label(leader)).into())),
-        };
+
         let percent = self.change_percent();
         Some(match &Vec::from_iter(awaited)[..] {
             &[id] if has_failed(id) => Error::ChangeBlocked { label: self.label(id), percent },
             &[id] if self.faults.is_paused(id) => Error::ChangePaused { label: self.label(id), percent },
             awaited => {
-                let (mut remedies, nodes): (Vec<String>, _) = awaited.iter().map(diagnose).unzip();
+                let mut nodes = Vec::new();
+                let mut remedies = Vec::new();
+                for &id in awaited {
+                    let (why, remedy) = self.diagnose(id, leader);
+                    nodes.push((self.label(id), why));
+                    remedies.push(remedy);
+                }
+                // All partitioned nodes have the same remedy.
                 remedies.dedup();
                 Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") }
             }
         })
+    }
+
+    /// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
+    fn diagnose(&self, id: NodeId, leader: NodeId) -> (Cow<'static, str>, String) {
+        let label = self.label(id);
+        if self.is_down(id) {
+            ("down".into(), format!("restart {label}"))
+        } else if self.log_error(id).is_some() {
+            (self.log_state(id).into(), format!("kill {label}; restart {label}"))
+        } else if self.faults.is_paused(id) {
+            ("paused".into(), format!("resume {label}"))
+        } else {
+            (format!("partitioned from {}", self.label(leader)).into(), "heal network".to_owned())
+        }
     }
 
     /// Gives an operator's change to an idle leader. Returns the channel on which its end arrives.
@@ -232,9 +260,12 @@ impl Cluster {
 
     fn submit_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change, waiter: ChangeWaiter) {
         let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
+
+        // The change is noted first, because `with_node` already handles the leader's first requests and events.
         let tracker = self.track(&change);
         self.changes.running =
             Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.now) });
+
         let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
         debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
     }
@@ -242,7 +273,9 @@ impl Cluster {
     /// Starts the repair or clearing that was lost with its leader, if the present leader is idle.
     pub(super) fn retry_change(&mut self) {
         let is_free = self.changes.running.is_none() && self.topology.stage().is_none();
-        if let Some(leader) = self.ready_leader().filter(|leader| is_free && self.is_idle(*leader))
+        if is_free
+            && let Some(leader) = self.ready_leader()
+            && self.is_idle(leader)
             && let Some((kind, change, waiter)) = self.changes.retry.take()
         {
             self.submit_change(leader, kind, change, waiter);
@@ -263,12 +296,16 @@ impl Cluster {
             return;
         }
         self.changes.term = term;
+
         let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.now));
         let orphan = mem::replace(&mut self.changes.running, found);
         // The new leader finds out by itself which tasks are still needed.
-        if let Some(orphan) = orphan.filter(|orphan| !matches!(orphan.kind, ChangeKind::Task(_))) {
+        if let Some(orphan) = orphan
+            && !matches!(orphan.kind, ChangeKind::Task(_))
+        {
             self.take_over(orphan, leader, resumed);
         }
+
         if self.changes.current().is_none() {
             // The old leader's last proposal may have ended a change.
             self.remove_former_members();
@@ -278,20 +315,25 @@ impl Cluster {
 
     /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
     fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
-        let (peer, number) = (Some(change.leader), self.topology.epoch().0);
+        let peer = Some(change.leader);
+        let number = self.topology.epoch().0;
         self.note(TraceEvent { what: TAKEN_OVER, peer, number, ..self.event_at(leader, "change") });
+
         // An old leader that is paused or partitioned has not abandoned the change yet.
         let moved = self.machine(&change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
+
         let silent = mem::replace(&mut change.leader, leader);
         let joins = change.kind == ChangeKind::Add;
         let is_done = |node: &NodeId| self.ring_members().iter().any(|member| member.id == *node) == joins;
         match (change.kind, resumed) {
+            // The topology names no stage for a clearing or a repair, so these begin again.
             (ChangeKind::Clear(before), _) => {
                 self.changes.retry = Some((change.kind, Change::Clear(before), change.waiter))
             }
             (ChangeKind::Repair, _) => self.changes.retry = Some((change.kind, Change::Repair, change.waiter)),
             (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
+            // The leader has found nothing to resume, so the members of the ring tell how the change has ended.
             _ if change.nodes().iter().all(is_done) => {
                 self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
             }
@@ -306,7 +348,8 @@ impl Cluster {
     }
 
     fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
-        let ((complete, mut what), peer) = trace_words(change.kind);
+        let ((complete, aborted), peer) = trace_words(change.kind);
+        let mut what = aborted;
         let mut number = self.topology.epoch().0;
         if let ChangeOutcome::Complete(moved) = &mut outcome {
             what = complete;
@@ -316,6 +359,7 @@ impl Cluster {
             }
         }
         self.note(TraceEvent { what, peer, number, ..self.event_at(change.leader, "change") });
+
         match (change.kind, outcome, &change.tracker) {
             (ChangeKind::Task(task), outcome, _) => {
                 self.changes.tasks.insert(task, (self.changes.tasks_ended, outcome));
@@ -332,22 +376,29 @@ impl Cluster {
                 for host in self.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
+
+                // The removal ends only when the leaving nodes have answered their clients.
                 self.changes.retiring = Some((change, report));
-                return self.finish_retirement();
+                self.finish_retirement();
+                return;
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let report = self.move_report(tracker, &moved, &[], change.started);
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
+
         self.remove_former_members();
         self.retry_change();
     }
 
     /// Adds a completed repair to the totals. Returns the number of versions that it streamed.
     fn count_repair(&mut self, moved: &TransferStats, started: Time) -> u64 {
+        // The checkers may expect equal replicas only after a repair that has left out no node.
         self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.topology.epoch()));
-        let (totals, versions) = (&mut self.changes.repairs, moved.pairs.values().map(|pair| pair.keys).sum());
+
+        let versions: u64 = moved.pairs.values().map(|pair| pair.keys).sum();
+        let totals = &mut self.changes.repairs;
         totals.passes += 1;
         totals.digests += moved.compared.digests;
         totals.versions_streamed += versions;
@@ -361,11 +412,13 @@ impl Cluster {
     fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
         let mut lost = Vec::new();
         if is_forced {
-            let (remaining, now) = (self.newest_versions(nodes), self.now);
+            let remaining = self.newest_versions(nodes);
+            let now = self.now;
             self.checkers.on_forced_removal(&self.simulation, nodes, &remaining);
             lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
             lost.sort_unstable();
         }
+
         for id in nodes {
             if let Some(host) = self.simulation.nodes.get_mut(id) {
                 host.is_retiring = true;
@@ -381,6 +434,7 @@ impl Cluster {
         if change.nodes().into_iter().any(|node| self.clients.of(node).next().is_some()) {
             return;
         }
+
         let notes = self.remove_former_members();
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
@@ -398,11 +452,17 @@ impl Cluster {
 
     /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
     fn aborted(&self, change: &ObservedChange, silent: NodeId) -> Error {
-        let (label, keys, members) = (self.label(silent), self.live_keys(silent).len() as u64, self.ring_members());
+        let label = self.label(silent);
+        let keys = self.live_keys(silent).len() as u64;
+        let members = self.ring_members();
+
+        // The error of a forced removal lists the silent node with the leavers: they could be removed together.
         let mut leavers = [change.nodes(), vec![silent]].concat();
         leavers.sort_unstable();
+
         let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
         let awaited = self.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
+
         if keys > 0 && matches!(members, [member] if member.id == silent) {
             Error::LastCopy { label, keys }
         } else if is_forced && self.is_down(silent) && leavers.len() < members.len() {
@@ -430,7 +490,11 @@ fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId
         ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair called off"),
         ChangeKind::Resume => ("resumed change complete", "resumed change called off"),
     };
-    (words, if let ChangeKind::Task(HandOff(node) | Restore(node)) = kind { Some(node) } else { None })
+    let node = match kind {
+        ChangeKind::Task(HandOff(node) | Restore(node)) => Some(node),
+        _ => None,
+    };
+    (words, node)
 }
 
 #[cfg(test)]

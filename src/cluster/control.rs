@@ -43,11 +43,14 @@ impl Cluster {
     /// Handles a topology that `node` has learned is committed.
     pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
         self.checkers.on_committed(&self.simulation, node, topology);
+        // Several nodes report the same topology, some of them late. Only the first report changes anything.
         if topology.epoch() <= self.topology.epoch() {
             return;
         }
+
         let stage = topology.stage();
         self.note(TraceEvent { what: stage_name(stage), number: topology.epoch().0, ..self.event_at(node, "stage") });
+
         let before = std::mem::replace(&mut self.simulation.topology, Arc::clone(topology));
         if before.record().voters != topology.record().voters {
             // A voter that went may have been the leader.
@@ -56,13 +59,20 @@ impl Cluster {
         if before.stage() != stage {
             self.trigger_scheduled_kills(stage);
         }
+
         // A clearing takes effect even if the operator was told that it failed.
         let acks = &mut self.checkers.acks;
         acks.on_cleared(topology.record().cleared_before);
-        match before.stage().filter(|_| stage.is_none()) {
-            Some(Stage::Retiring) => acks.on_moved(|key| move_of(&before, key).map(|to| to.old.without(&to.new))),
-            Some(_) => acks.on_aborted(|key| move_of(&before, key).map(|to| to.new.without(&to.old))),
-            None => {}
+
+        // When a change ends, some nodes drop their copies, and the ack history must stop counting on those.
+        if stage.is_none()
+            && let Some(last_stage) = before.stage()
+        {
+            if last_stage == Stage::Retiring {
+                acks.on_moved(|key| move_of(&before, key).map(|to| to.old.without(&to.new)));
+            } else {
+                acks.on_aborted(|key| move_of(&before, key).map(|to| to.new.without(&to.old)));
+            }
         }
     }
 
@@ -89,14 +99,17 @@ impl Cluster {
         let record =
             node::appointment(&self.topology, &gone, &|id| self.health_of(id)).map_err(|_| self.no_leader())?;
         let topology = Arc::new(Topology::new(record));
+
         for &id in &survivors {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
+        // All hosts keep the appointment, for `tell_of_appointment` at their next restart.
         for id in survivors.union(&gone) {
             if let Some(host) = self.simulation.nodes.get_mut(id) {
                 host.appointment = Some(Arc::clone(&topology));
             }
         }
+
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
         self.simulation.topology = topology;
         self.simulation.faults.last_disruption = self.now;
@@ -131,7 +144,9 @@ impl Simulation {
         self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
     }
 
-    /// Returns false if `node` drops a `key` that it has just confirmed: the change in which it was to gain it has aborted.
+    /// Returns true if `node` keeps a `key` that it has just confirmed.
+    ///
+    /// It drops the key if it was to gain it in a change that has aborted.
     pub(super) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
     }
@@ -203,6 +218,7 @@ fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u
 /// Returns the moving range that contains `key`.
 fn move_of<'a>(topology: &'a Topology, key: &Key) -> Option<&'a RangeMove> {
     let moves = topology.moves();
+    // The moves are sorted and disjoint, so only the first that ends at or after the token can contain it.
     let index = moves.partition_point(|moved| moved.range.last < key.token());
     moves.get(index).filter(|moved| moved.range.contains(key.token()))
 }

@@ -77,6 +77,7 @@ impl ClusterDir {
             Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
         };
         let fresh = Manifest { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
+
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
@@ -86,7 +87,10 @@ impl ClusterDir {
                 (directory, labels)
             }
         };
-        (config.copies, config.vnodes) = (directory.format.copies, directory.format.vnodes);
+        config.copies = directory.format.copies;
+        config.vnodes = directory.format.vnodes;
+
+        // Each line of the note holds a label and the number of its power losses. Other lines are skipped.
         let boots = directory.read_note(Note::Boots)?;
         let lines = boots.lines().filter_map(|line| line.split_once(' '));
         let power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
@@ -158,7 +162,8 @@ impl ClusterDir {
     fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
         use StorageError::{BadMerge, Damaged, MissingSegment};
         let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
-        let (mut incomplete, mut empty) = (Vec::new(), Vec::new());
+        let mut incomplete = Vec::new();
+        let mut empty = Vec::new();
         for label in labels {
             // Opening a missing log would create a new one, which looks intact.
             if !Log::exists(&*self.disk(), label)? {
@@ -166,18 +171,21 @@ impl ClusterDir {
                 continue;
             }
             match self.scan_log(label, options.clone(), &mut scan) {
+                // Only the newest topology tells whether this log is needed, and a later log may hold that topology.
                 Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
                     incomplete.push((label, error))
                 }
                 other => other?,
             }
         }
+
         let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
         let is_member = |label: &str| members.iter().any(|member| *member.label == *label);
         // Without a topology, no directory is known to be a leftover.
         if let Some((_, error)) = incomplete.into_iter().find(|(label, _)| is_member(label) || members.is_empty()) {
             return Err(error);
         }
+
         if scan.newest.is_none() {
             self.directory.expect_no_nodes()?;
             // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
@@ -185,13 +193,18 @@ impl ClusterDir {
                 return Err(missing_log(first));
             }
         }
+
         scan.leftovers = labels.iter().filter(|label| !is_member(label)).cloned().collect();
         Ok(scan)
     }
 
     /// Adds one log to `scan`, unless reading it fails.
     fn scan_log(&self, label: &str, options: LogOptions, scan: &mut ClusterScan) -> Result<(), StorageError> {
-        let (mut topology, mut vote, mut time, mut is_recovering) = (None, None, scan.time, false);
+        // The findings stay in local variables until the whole log is read, so a damaged log adds nothing to `scan`.
+        let mut topology = None;
+        let mut vote = None;
+        let mut time = scan.time;
+        let mut is_recovering = false;
         let (_, recovery) =
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
                 RecordBody::Topology { encoded } => topology = Some(encoded),
@@ -201,12 +214,16 @@ impl ClusterDir {
                 RecordBody::Recovering { recovering } => is_recovering = recovering,
                 _ => {}
             })?;
-        (scan.time, scan.term) = (time, scan.term.max(vote.map_or(0, |vote| vote.term)));
+        scan.time = time;
+        scan.term = scan.term.max(vote.map_or(0, |vote| vote.term));
+
         let topology = topology.and_then(|encoded| scan.cache.decode(&encoded));
         if let Some(topology) = &topology {
             let state = LogState::new(topology.epoch(), &topology.encode(), recovery.last_sequence);
             scan.closed.check(label, state, is_recovering)?;
         }
+
+        // `None` is below every epoch, so a log without a topology never wins.
         if scan.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
             scan.newest = topology;
         }
@@ -222,9 +239,13 @@ impl Cluster {
         if given > MAX_NODES {
             return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
         }
+
         let member = |id| Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: self.vnodes(1.0)? });
-        self.create_founders(&(1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?)?;
+        let members = (1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?;
+        self.create_founders(&members)?;
         self.hurry_election();
+
+        // The directory counts as created only now that all logs hold the first topology.
         self.simulation.dir.directory.finish_creation()?;
         Ok(self.dir.directory.set_has_nodes(given > 0)?)
     }
@@ -232,27 +253,45 @@ impl Cluster {
     /// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
     pub(super) fn create_founders(&mut self, members: &[Member]) -> Result<(), Error> {
         let Some(last) = members.last() else { return Ok(()) };
+
         let mut record = self.topology.record().clone();
-        (record.epoch, record.next_node) = (record.epoch.next(), NodeId(last.id.0 + 1));
-        (record.voters, record.members) = (founding_voters(members), members.to_vec());
+        record.epoch = record.epoch.next();
+        record.next_node = NodeId(last.id.0 + 1);
+        record.voters = founding_voters(members);
+        record.members = members.to_vec();
+
         let empty = std::mem::replace(&mut self.simulation.topology, Arc::new(Topology::new(record)));
-        let created = members.iter().try_for_each(|member| self.create_node(member, Arc::clone(&self.topology), None));
-        created.inspect_err(|_| self.simulation.topology = empty)
+        for member in members {
+            let topology = Arc::clone(&self.topology);
+            if let Err(error) = self.create_node(member, topology, None) {
+                // The ring must not name a node that does not exist.
+                self.simulation.topology = empty;
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
     pub(super) fn recover(&mut self, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
         let mut scan = self.dir.scan(labels, &self.config.store_options().log)?;
         self.find_logs(&scan, report)?;
+
+        // The note of the last close must go before any log grows. After a crash, that log would not match the note.
         self.dir.directory.forget_closed()?;
         self.start_recovered(&mut scan, report)?;
+
         // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
         let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
         // The files of the last node stay as long as FORMAT says that there is one.
         if self.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
-            let remove = |label: &String| Some(files_remain(label, &self.simulation.dir.remove(label).err()?));
-            report.notes.extend(scan.leftovers.iter().filter_map(remove));
+            for label in &scan.leftovers {
+                if let Err(why) = self.simulation.dir.remove(label) {
+                    report.notes.push(files_remain(label, &why));
+                }
+            }
         }
+
         let Some(newest) = scan.newest else { return Ok(()) };
         if newest.record().voters.is_empty() {
             self.appoint_voters()?;
@@ -261,20 +300,26 @@ impl Cluster {
         self.hurry_election();
         // All nodes have the newest topology now, which completes a clearing that only some logs had.
         self.checkers.acks.on_cleared(newest.record().cleared_before);
+
         // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
-        match has_nodes.then(|| self.await_leader()) {
-            Some(Err(Error::Storage(StorageError::DiskFull { file }))) => {
-                report.notes.push(self.become_read_only(&file).to_owned());
-                return Ok(());
+        if has_nodes {
+            match self.await_leader() {
+                Err(Error::Storage(StorageError::DiskFull { file })) => {
+                    report.notes.push(self.become_read_only(&file).to_owned());
+                    return Ok(());
+                }
+                Err(error) if !self.nodes.is_empty() => return Err(error),
+                _ => {}
             }
-            Some(Err(error)) if !self.nodes.is_empty() => return Err(error),
-            _ => {}
         }
         let mut timer = WaitTimer::new(self.now);
         self.run_until(|cluster| cluster.poll_change(&mut timer, cluster.has_no_change()))?;
+
         let tasks_before = self.changes.tasks_ended;
-        let (nodes, mut timer) = (self.ids_where(|_, _| true), WaitTimer::new(self.now));
-        report.notes.extend(self.run_until(|cluster| cluster.poll_settled(&nodes, tasks_before, &mut timer))?);
+        let nodes = self.ids_where(|_, _| true);
+        let mut timer = WaitTimer::new(self.now);
+        let notes = self.run_until(|cluster| cluster.poll_settled(&nodes, tasks_before, &mut timer))?;
+        report.notes.extend(notes);
         Ok(())
     }
 
@@ -282,10 +327,15 @@ impl Cluster {
     pub(super) fn save_marks(&self) {
         let directory = &self.dir.directory;
         let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
+
+        // A node that is down cannot tell its mark, so it keeps the saved one.
         marks.retain(|node| self.nodes.contains_key(&node) && self.is_down(node));
         for (id, process) in self.processes() {
-            process.replica().mark().inspect(|mark| marks.observe(id, process.node.run(), *mark));
+            if let Some(mark) = process.replica().mark() {
+                marks.observe(id, process.node.run(), mark);
+            }
         }
+
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
@@ -299,7 +349,9 @@ impl Cluster {
     fn find_logs(&self, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
         let Some(newest) = &scan.newest else { return Ok(()) };
         for member in newest.nodes() {
-            let (label, is_joiner) = (&*member.label, !newest.record().members.contains(&member));
+            let label = &*member.label;
+            let is_joiner = !newest.record().members.contains(&member);
+
             // A member's log holds at least a topology, so an empty log is not the one that it left.
             match scan.logs.get(label).filter(|log| log.records > 0 || is_joiner) {
                 Some(log) => {
@@ -319,35 +371,47 @@ impl Cluster {
     /// Starts every node that the newest topology names, and brings it to that topology.
     fn start_recovered(&mut self, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
         let Some(newest) = &scan.newest else { return Ok(()) };
+
         // Time resumes after the newest record, so that no version is issued twice.
         self.simulation.now = self.now.max(scan.time.plus(Time(1)));
         self.simulation.config.copies = newest.record().copies;
         self.simulation.config.vnodes = newest.record().vnodes;
         self.simulation.topology = Arc::clone(newest);
+
         let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
             let label = &*member.label;
             self.insert_host(&member);
+
             // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
             let mut witness = marks.clone();
             witness.retain(|node| node == member.id);
             let config = NodeConfig { newest_term: Some(scan.term), witness, ..self.node_config(member.id, label) };
+
             let recovered = self.start_process(config, &mut scan.cache)?;
             report.notes.extend(recovered.rollback_note(label));
             self.note(TraceEvent { number: recovered.log.records, ..self.event_at(member.id, "open") });
         }
+
         self.recover_ack_history()?;
-        newest.nodes().iter().try_for_each(|member| self.fence(member.id, newest))
+        for member in newest.nodes() {
+            self.fence(member.id, newest)?;
+        }
+        Ok(())
     }
 
     /// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may still serve.
     fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
         self.with_node(id, |node, now| node.adopt(now, topology));
         let is_durable = self.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
+        if is_durable {
+            return Ok(());
+        }
+
         match self.log_error(id) {
-            _ if is_durable => Ok(()),
             Some(StorageError::DiskFull { .. }) => Ok(()),
-            failure => Err(failure.map_or_else(|| Error::NodeDown { label: self.label(id) }, Error::Storage)),
+            Some(failure) => Err(Error::Storage(failure)),
+            None => Err(Error::NodeDown { label: self.label(id) }),
         }
     }
 
@@ -375,13 +439,15 @@ impl Cluster {
         "the disk is full: the cluster is read-only; free some space, then reopen the directory"
     }
 
-    /// Marks a member's missing log as lost, so that the node starts empty and recovering, and returns a note for the operator.
+    /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns a note for the
+    /// operator.
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     fn replace_log(&self, label: &str) -> Result<String, Error> {
         if !self.config.recover_prefix {
             return Err(missing_log(label).into());
         }
+
         self.dir.directory.vacate_if_removed(label)?;
         Log::mark_lost(&*self.dir.disk(), label)?;
         Ok(format!("note: {label}: its log is missing. The node recovers from the others."))

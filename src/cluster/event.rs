@@ -121,7 +121,8 @@ impl Envelope {
 
     /// Adds the description of this message to a trace event. `peer` is the node at the other end.
     pub(super) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
-        let (key, version) = (self.key().cloned(), self.body.version());
+        let key = self.key().cloned();
+        let version = self.body.version();
         TraceEvent { what: self.name(), peer: Some(peer), key, number: self.number(), version, ..event }
     }
 }
@@ -242,12 +243,8 @@ fn reply_digest(reply: &Reply) -> Digest {
         Reply::Missing { keys, deleted } => Digest(0).keys(keys).versions(deleted),
         Reply::Dropped { dropped } => Digest(*dropped),
         Reply::Digests { digests, now } => digests.iter().fold(Digest(now.0), |digest, range| {
-            digest.numbers([
-                range.versions,
-                range.tombstones,
-                range.sum,
-                Digest(0).bytes(&range.floors.to_le_bytes()).0,
-            ])
+            let Digest(floors) = Digest(0).bytes(&range.floors.to_le_bytes());
+            digest.numbers([range.versions, range.tombstones, range.sum, floors])
         }),
         Reply::Done => Digest(0),
     }
@@ -272,7 +269,10 @@ impl Digest {
 
     fn entry(self, entry: &Entry) -> Digest {
         let digest = self.version(&entry.version).numbers([entry.expires.map_or(u64::MAX, |at| at.0)]);
-        entry.value.as_ref().map_or_else(|| digest.numbers([0]), |value| digest.bytes(value))
+        match &entry.value {
+            Some(value) => digest.bytes(value),
+            None => digest.numbers([0]),
+        }
     }
 
     fn ranges(self, ranges: &[TokenRange]) -> Digest {
@@ -292,6 +292,10 @@ impl Digest {
     }
 
     fn floors(self, floors: &[RangeFloor]) -> Digest {
-        floors.iter().fold(self, |digest, of| digest.ranges(&[of.range]).version(&of.floor).version(&of.promised))
+        let mut digest = self;
+        for RangeFloor { range, floor, promised } in floors {
+            digest = digest.ranges(&[*range]).version(floor).version(promised);
+        }
+        digest
     }
 }

@@ -150,6 +150,7 @@ impl Faults {
 
     /// Returns true if an event is for a paused process.
     pub(super) fn delays(&self, event: &SimEvent) -> bool {
+        // This runs for every event, and usually no process is paused.
         !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
     }
 
@@ -175,18 +176,24 @@ impl Cluster {
             }
             partition.sides.push(nodes);
         }
+
         let what = if is_one_way { "partition, one way: side" } else { "partition: side" };
         for (side, number) in partition.sides.iter().zip(1..) {
-            side.iter().for_each(|node| self.note(TraceEvent { what, number, ..self.event_at(*node, "fault") }));
+            for &node in side {
+                self.note(TraceEvent { what, number, ..self.event_at(node, "fault") });
+            }
         }
+
         let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
         let fault = self.partition_fault(&partition);
+
         if !self.faults.partitions.contains(&partition) {
             self.simulation.faults.partitions.push(partition);
         }
         self.simulation.faults.changed = self.now;
         self.simulation.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
         self.checkers.on_faults_changed(&self.simulation);
+
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
@@ -227,7 +234,9 @@ impl Cluster {
     /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
     pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
+        // The fault outlives the process, so it can be ended while the node is down.
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+
         set_or_remove(&mut self.simulation.faults.slow, id, is_on.then_some(factor));
         self.simulation.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), is_on);
@@ -244,33 +253,50 @@ impl Cluster {
 
     /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
     pub fn skew_all(&mut self, us: i64) {
-        self.ids_where(|_, _| true).into_iter().for_each(|id| self.set_clock(id, us));
+        for id in self.ids_where(|_, _| true) {
+            self.set_clock(id, us);
+        }
     }
 
     fn set_clock(&mut self, id: NodeId, us: i64) {
-        let (faults, is_on) = (&mut self.simulation.faults, us != 0);
+        let is_on = us != 0;
+        let faults = &mut self.simulation.faults;
         if us < faults.skew(id) {
             faults.clock_set_back = self.simulation.now;
             self.checkers.values.on_clock_set_back(id);
         }
+
         set_or_remove(&mut faults.skew, id, is_on.then_some(us));
-        faults.skew_range = (faults.skew_range.0.min(us), faults.skew_range.1.max(us));
-        let what = if us < 0 { "clock behind" } else { "clock ahead" };
-        self.note_fault(Some(id), if is_on { what } else { "clock" }, us.unsigned_abs(), is_on);
+        let (lowest, highest) = faults.skew_range;
+        faults.skew_range = (lowest.min(us), highest.max(us));
+
+        let what = match us {
+            ..0 => "clock behind",
+            0 => "clock",
+            1.. => "clock ahead",
+        };
+        self.note_fault(Some(id), what, us.unsigned_abs(), is_on);
     }
 
     /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
-        let (id, is_on) = (self.find(label)?, fault.is_some());
+        let id = self.find(label)?;
+        let is_on = fault.is_some();
         set_or_remove(&mut self.simulation.faults.disks, id, fault);
         self.apply_disk_fault(id);
-        let what = fault.map_or("disk", |fault| match fault {
-            DiskFault::Full => "disk full",
-            DiskFault::Slow => "disk slow",
-            DiskFault::Failing => "disk failing",
-        });
+
+        let what = match fault {
+            Some(DiskFault::Full) => "disk full",
+            Some(DiskFault::Slow) => "disk slow",
+            Some(DiskFault::Failing) => "disk failing",
+            None => "disk",
+        };
         self.note_fault(Some(id), what, 0, is_on);
-        let notes = self.stopped_log_note(id).filter(|_| !is_on).into_iter().collect();
+
+        let mut notes = Vec::new();
+        if !is_on && let Some(note) = self.stopped_log_note(id) {
+            notes.push(note);
+        }
         Ok(FaultReport { notes, ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on) })
     }
 
@@ -281,6 +307,7 @@ impl Cluster {
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
             Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),
+            // A slow disk fails nothing. `schedule_commit` makes its commits take longer.
             Some(DiskFault::Slow) | None => {}
         }
     }
@@ -291,6 +318,7 @@ impl Cluster {
         if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
+
         self.simulation.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", 0, true);
         self.orphan_clients_of(id);
@@ -303,24 +331,34 @@ impl Cluster {
         let inbox = self.simulation.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
         self.note_fault(Some(id), "pause", waited, false);
-        inbox.events.into_iter().for_each(|event| self.play(event));
+
+        for event in inbox.events {
+            self.play(event);
+        }
         Ok(FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) })
     }
 
     /// Queues an event for its paused process.
     pub(super) fn defer(&mut self, event: SimEvent) {
         let Some(inbox) = event.node().and_then(|node| self.simulation.faults.paused.get_mut(&node)) else { return };
-        if event.is_in_flight() && inbox.messages >= MAX_WAITING {
-            return self.discard(event);
+
+        // Only network messages can be lost. The node would never get a lost timer or commit again.
+        if event.is_in_flight() {
+            if inbox.messages >= MAX_WAITING {
+                self.discard(event);
+                return;
+            }
+            inbox.messages += 1;
         }
-        inbox.messages += usize::from(event.is_in_flight());
         inbox.events.push(event);
     }
 
     /// Ends the pause of a process that has died. The waiting events are lost.
     pub(super) fn discard_deferred(&mut self, id: NodeId) {
         let inbox = self.simulation.faults.paused.remove(&id).unwrap_or_default();
-        inbox.events.into_iter().for_each(|event| self.discard(event));
+        for event in inbox.events {
+            self.discard(event);
+        }
     }
 
     fn discard(&mut self, event: SimEvent) {
@@ -344,8 +382,11 @@ impl Cluster {
     }
 
     pub(super) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
-        for (&node, _) in self.simulation.faults.kills.iter().filter(|(_, (at, _))| at.stage() == stage) {
-            self.queue.schedule(self.simulation.now, SimEvent::ScheduledKill { node });
+        // The kill is an event of its own, because the outputs of a node are being handled right now.
+        for (&node, (at, _)) in &self.simulation.faults.kills {
+            if at.stage() == stage {
+                self.queue.schedule(self.simulation.now, SimEvent::ScheduledKill { node });
+            }
         }
     }
 
@@ -375,6 +416,7 @@ impl Cluster {
         let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name()) else {
             return Some(delay);
         };
+
         match trap.effect {
             TrapEffect::Lose => {
                 self.checkers.hit(Probe::ChosenMessageLost, 1);
@@ -388,8 +430,9 @@ impl Cluster {
                 Some(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
-                let at = self.now.plus(if node == envelope.to { delay.plus(Time(1)) } else { Time(0) });
-                self.queue.schedule(at, SimEvent::Crash { node, power_loss, down_for });
+                // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
+                let wait = if node == envelope.to { delay.plus(Time(1)) } else { Time(0) };
+                self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
@@ -407,11 +450,18 @@ impl Cluster {
     /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
     fn take_trap(&mut self, nodes: &[NodeId], name: &str) -> Option<(NodeId, Trap)> {
         let traps = &mut self.simulation.faults.traps;
-        let sprung = traps.iter_mut().position(|(node, trap)| {
-            let is_match = nodes.contains(node) && trap.message == name;
-            trap.nth = trap.nth.saturating_sub(is_match.into());
-            is_match && trap.nth == 0
-        });
+        let mut sprung = None;
+        for (index, (node, trap)) in traps.iter_mut().enumerate() {
+            if nodes.contains(node) && trap.message == name {
+                // `nth` counts down to the event at which the trap springs.
+                trap.nth = trap.nth.saturating_sub(1);
+                if trap.nth == 0 {
+                    sprung = Some(index);
+                    break;
+                }
+            }
+        }
+
         let (node, trap) = traps.remove(sprung?);
         self.note_fault(Some(node), "trap", 0, true);
         Some((node, trap))
@@ -433,23 +483,37 @@ impl Cluster {
     pub(crate) fn end_campaign_faults(&mut self) {
         self.simulation.faults.traps.clear();
         self.simulation.config.rare_branches = false;
-        self.simulation.nodes.running_mut().for_each(|node| node.set_rare_branches(false));
+        for node in self.simulation.nodes.running_mut() {
+            node.set_rare_branches(false);
+        }
         self.corrupt_gossip(0.0);
     }
 
     /// Ends the faults of `scope`, and reports them.
     pub fn heal(&mut self, scope: HealScope) -> HealReport {
         let ended: Vec<Fault> = self.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+
         // Paused nodes resume last, so that they find the cluster healthy.
         let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
-        others.into_iter().chain(paused).for_each(|fault| self.end(fault));
+        for fault in others.into_iter().chain(paused) {
+            self.end(fault);
+        }
+
         // During a partition each side keeps its own version, so no write is lost yet.
         let is_whole = self.faults.partitions.is_empty();
         let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
-        let disks = self.nodes.keys().filter(|_| matches!(scope, HealScope::Disk | HealScope::All));
-        let down = self.down_nodes().into_iter().filter(|_| scope == HealScope::All);
-        let down = down.map(|label| format!("{label} is down: restart {label} brings it back"));
-        let notes = disks.filter_map(|id| self.stopped_log_note(*id)).chain(down).collect();
+
+        // Healing restarts no node, so the operator is told which ones still need a restart.
+        let mut notes = Vec::new();
+        if matches!(scope, HealScope::Disk | HealScope::All) {
+            notes.extend(self.nodes.keys().filter_map(|id| self.stopped_log_note(*id)));
+        }
+        if scope == HealScope::All {
+            for label in self.down_nodes() {
+                notes.push(format!("{label} is down: restart {label} brings it back"));
+            }
+        }
+
         HealReport { ended, lost: self.lost_writes(lost.iter()), notes }
     }
 
@@ -498,7 +562,8 @@ impl Cluster {
     }
 
     fn stopped_log_note(&self, id: NodeId) -> Option<String> {
-        let label = self.log_error(id).map(|_| self.label(id))?;
+        self.log_error(id)?;
+        let label = self.label(id);
         Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
     }
 }
@@ -508,16 +573,25 @@ impl Simulation {
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;
         let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
-        faults.extend((on.drop_percent > 0.0).then_some(Fault::Drop { percent: on.drop_percent }));
-        faults.extend((on.duplicate_percent > 0.0).then_some(Fault::Duplicate { percent: on.duplicate_percent }));
-        faults.extend(on.latency.clone().map(Fault::Latency));
+        if on.drop_percent > 0.0 {
+            faults.push(Fault::Drop { percent: on.drop_percent });
+        }
+        if on.duplicate_percent > 0.0 {
+            faults.push(Fault::Duplicate { percent: on.duplicate_percent });
+        }
+        if let Some(latency) = &on.latency {
+            faults.push(Fault::Latency(latency.clone()));
+        }
+
         faults.extend(self.nodes.keys().flat_map(|id| self.faults_of(*id)));
         faults
     }
 
     /// Returns the faults of one node.
     pub(super) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
-        let (on, node) = (&self.faults, || self.label(id));
+        let on = &self.faults;
+        let node = || self.label(id);
+
         let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
         let slow = on.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
         let skew = on.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
@@ -534,7 +608,9 @@ impl Simulation {
 
     /// Returns an upper bound of all times that a clock has shown so far.
     pub(super) fn latest_clock(&self) -> Time {
-        self.now.plus(Time(self.faults.skew_range.1.unsigned_abs()))
+        // The range starts at (0, 0) and only grows, so its upper end is never negative.
+        let (_, highest) = self.faults.skew_range;
+        self.now.plus(Time(highest.unsigned_abs()))
     }
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
@@ -550,6 +626,7 @@ impl fmt::Display for Trap {
         } else {
             write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
         }
+
         match effect {
             TrapEffect::Lose => write!(f, "lose it"),
             TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.0 / 1_000),
@@ -563,8 +640,11 @@ impl fmt::Display for Trap {
 }
 
 fn set_or_remove<T>(map: &mut BTreeMap<NodeId, T>, id: NodeId, value: Option<T>) {
-    map.remove(&id);
-    map.extend(value.map(|value| (id, value)));
+    if let Some(value) = value {
+        map.insert(id, value);
+    } else {
+        map.remove(&id);
+    }
 }
 
 /// Converts a fraction to an integer for the trace.

@@ -27,7 +27,8 @@ pub(super) struct Host {
     pub(super) appointment: Option<Arc<Topology>>,
     /// True if its disk was corrupted since its last start.
     pub(super) was_disk_damaged: bool,
-    /// True if it once mistook a corrupt log for a torn tail or started from a backup, and so lost data without knowing it.
+    /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
+    /// backup.
     pub(super) has_lost_unnoticed: bool,
     /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(super) is_retiring: bool,
@@ -55,12 +56,12 @@ pub(super) struct HostProcess {
 impl Host {
     pub(super) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
-        let (is_serving, write_starts) = (is_in_own_topology(&node), BTreeMap::new());
+        let is_serving = is_in_own_topology(&node);
         self.process = Some(HostProcess {
             node,
             timer: None,
             is_serving,
-            write_starts,
+            write_starts: BTreeMap::new(),
             values_read: 0,
             damaged_heard: 0,
             started,
@@ -112,12 +113,14 @@ impl NodeMap {
     }
 
     pub(super) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
-        self.index(id).and_then(|index| self.hosts.get_mut(index))
+        let index = self.index(id)?;
+        self.hosts.get_mut(index)
     }
 
-    /// Until a node leaves, node n is the n-th, and no search is needed.
+    /// Returns the position of a host in both vectors.
     #[inline]
     fn index(&self, id: &NodeId) -> Option<usize> {
+        // Until a node leaves, node n is the n-th, and no search is needed.
         let guess = (id.0 as usize).wrapping_sub(1);
         if self.ids.get(guess) == Some(id) { Some(guess) } else { self.ids.binary_search(id).ok() }
     }

@@ -42,16 +42,32 @@ impl Cluster {
     pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
         self.locate(key)?;
         let key = Key::new(key)?;
-        let tasks = self.processes().flat_map(|(id, process)| process.node.tasks().map(move |task| (id, task)));
-        let writes: Vec<_> =
-            tasks.filter_map(|(id, task)| Some((id, task.write().filter(|it| *it.0 == key)?.1))).collect();
+
+        // A replica that a write is about to reach should not be shown as missing the key.
+        let mut writes: Vec<(NodeId, Version)> = Vec::new();
+        for (coordinator, process) in self.processes() {
+            for task in process.node.tasks() {
+                if let Some((written, version)) = task.write()
+                    && *written == key
+                {
+                    writes.push((coordinator, version));
+                }
+            }
+        }
+
         let copy = |&id: &NodeId| {
-            let (node, held) = (self.label(id), self.held_of(id, &key));
+            let node = self.label(id);
+            let held = self.held_of(id, &key);
             let is_sent = |&(from, version): &(NodeId, Version)| {
                 held.map(|(held, _)| held) < Some(version) && self.is_responsive(id) && !self.are_partitioned(from, id)
             };
+
             // Reading a version that is not in the log yet would write it, and so change the run.
-            if held.is_some_and(|(_, is_written)| !is_written) || held.is_none() && writes.iter().any(is_sent) {
+            let is_arriving = match held {
+                Some((_, is_written)) => !is_written,
+                None => writes.iter().any(is_sent),
+            };
+            if is_arriving {
                 return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None };
             }
             ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
@@ -85,7 +101,12 @@ impl Simulation {
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
     pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         let node = node.map(|label| self.find_running(label)).transpose()?;
-        let keys = node.map_or_else(|| self.stored_keys().keys, |id| self.live_keys(id));
+        let keys = match node {
+            Some(id) => self.live_keys(id),
+            None => self.stored_keys().keys,
+        };
+
+        // The stores list keys in the order of their tokens.
         let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
         keys.sort_unstable();
         Ok(keys)
@@ -102,7 +123,9 @@ impl Simulation {
         for key in self.stored_keys().keys {
             let replicas = self.topology.replicas(key.token()).as_slice();
             let value = replicas.iter().find_map(|node| self.stored_value(*node, &key).transpose()).transpose()?;
-            sizes.extend(value.map(|value| (key.token(), (key.bytes().len() + value.len()) as u64)));
+            if let Some(value) = value {
+                sizes.push((key.token(), (key.bytes().len() + value.len()) as u64));
+            }
         }
         sizes.sort_unstable();
         Ok(sizes)
@@ -122,13 +145,20 @@ impl Simulation {
     /// Returns a node's state in one word. If several apply, it returns the worst.
     pub(super) fn state(&self, id: NodeId) -> &'static str {
         let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return "down" };
-        match (self.log_error(id), phase(&self.topology, id)) {
-            (Some(StorageError::DiskFull { .. }), _) => "read-only",
-            (Some(_), _) => "stopped",
-            _ if self.faults.is_paused(id) => "paused",
-            _ if host.is_recovering() => "recovering",
-            (_, 'N') => "up",
-            (_, 'J') if !host.is_retiring => "joining",
+        if let Some(error) = self.log_error(id) {
+            return if matches!(error, StorageError::DiskFull { .. }) { "read-only" } else { "stopped" };
+        }
+        if self.faults.is_paused(id) {
+            return "paused";
+        }
+        if host.is_recovering() {
+            return "recovering";
+        }
+
+        match phase(&self.topology, id) {
+            'N' => "up",
+            // A retiring node is no member any more, so its phase looks like that of a joiner.
+            'J' if !host.is_retiring => "joining",
             _ => "leaving",
         }
     }
@@ -151,8 +181,11 @@ impl Simulation {
     ) -> (Vec<KeyListing>, bool) {
         let page = self.store(id).map(|store| store.list(&[range], after, limit, self.now));
         let (mut listing, has_more) = page.unwrap_or_default();
+
         let cleared_before = self.topology.record().cleared_before;
-        listing.iter_mut().for_each(|listed| listed.visible &= listed.version > cleared_before);
+        for listed in &mut listing {
+            listed.visible &= listed.version > cleared_before;
+        }
         (listing, has_more)
     }
 
@@ -163,7 +196,9 @@ impl Simulation {
         loop {
             let (page, more) = store.entries(&[TokenRange::ALL], after.as_ref(), PAGE_KEYS, PAGE_BYTES)?;
             after = page.last().map(|(key, _)| key.clone());
-            page.into_iter().for_each(|(key, entry)| show(key, entry));
+            for (key, entry) in page {
+                show(key, entry);
+            }
             if !more || after.is_none() {
                 return Ok(());
             }
@@ -176,27 +211,34 @@ impl Simulation {
         let mut copies = BTreeMap::new();
         for &id in self.nodes.keys() {
             let own = copies.entry(id).or_insert(0);
-            for KeyListing { key, version, visible, .. } in self.list_node(id, TokenRange::ALL, None, usize::MAX).0 {
+            let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
+            for KeyListing { key, version, visible, .. } in listing {
                 *own += u64::from(visible);
                 let known = newest.entry(key).or_insert((version, visible));
                 *known = (version, visible).max(*known);
             }
         }
+
+        // Tombstones are dropped only now, so that one hides the older values on other nodes.
         newest.retain(|_, (_, visible)| *visible);
         StoredKeys { keys: newest.into_keys().collect(), copies }
     }
 
     /// Returns the version of each key on a node that is up, including tombstones.
     pub(super) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
-        self.store(id).into_iter().flat_map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX).0).collect()
+        let Some(store) = self.store(id) else { return BTreeMap::new() };
+        let (versions, _) = store.versions(&[TokenRange::ALL], None, usize::MAX);
+        versions.into_iter().collect()
     }
 
     /// Returns the newest version of each key on the nodes that are up and not `leaving`, including tombstones.
     pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
         let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
-        for (key, version) in self.nodes.keys().filter(|id| !leaving.contains(id)).flat_map(|id| self.versions_at(*id))
-        {
-            newest.entry(key).and_modify(|known| *known = version.max(*known)).or_insert(version);
+        for &id in self.nodes.keys().filter(|id| !leaving.contains(id)) {
+            for (key, version) in self.versions_at(id) {
+                let known = newest.entry(key).or_insert(version);
+                *known = version.max(*known);
+            }
         }
         newest
     }
@@ -205,8 +247,10 @@ impl Simulation {
 /// Returns a node's part in the change that the topology names: `N`ormal, `J`oining or `L`eaving.
 pub(super) fn phase(topology: &Topology, id: NodeId) -> char {
     let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
+    if !is_in(&topology.record().members) {
+        return 'J';
+    }
     match &topology.record().change {
-        _ if !is_in(&topology.record().members) => 'J',
         Some((_, next)) if !is_in(next) => 'L',
         _ => 'N',
     }

@@ -59,6 +59,7 @@ impl Cluster {
     pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
         let id = self.find_running(label)?;
         self.stop_before_loss(id, "power loss");
+
         let disk = self.simulation.dir.disk_of(label);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
@@ -66,6 +67,7 @@ impl Cluster {
         self.simulation.dir.count_power_loss(label)?;
         let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
+
         self.apply_disk_fault(id);
         Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
     }
@@ -76,15 +78,18 @@ impl Cluster {
         self.checkers.probe_crash(&self.simulation, id);
         self.stop_process(id);
         self.checkers.on_power_loss(id);
+
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
         }
         self.after_kill(id, what);
     }
 
-    /// Returns the version of each key on a node. For a deleted key whose tombstone it has collected, that is its floor.
+    /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that is the floor.
     fn versions_and_floors_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
-        let (mut versions, Some(store)) = (self.versions_at(id), self.store(id)) else { return BTreeMap::new() };
+        let Some(store) = self.store(id) else { return BTreeMap::new() };
+
+        let mut versions = self.versions_at(id);
         for (key, _) in self.checkers.acks.keys().filter(|(_, history)| history.may_be_gone(self.latest_clock())) {
             if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
                 versions.insert(key.clone(), floor);
@@ -101,6 +106,7 @@ impl Cluster {
         let id = self.find_running(label)?;
         let image = self.simulation.dir.disk_of(label).durable_image(label);
         let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
+
         let epoch = self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.backup = epoch.map(|epoch| (epoch, files));
@@ -110,9 +116,9 @@ impl Cluster {
 
     /// Returns true if a node is up and has a backup with its present topology.
     pub(crate) fn has_current_backup(&self, label: &str) -> bool {
-        let host = self.find(label).ok().and_then(|id| self.nodes.get(&id));
-        let both = host.and_then(|host| host.backup.as_ref().zip(host.process.as_ref()));
-        both.is_some_and(|((epoch, _), process)| *epoch == process.replica().topology_epoch())
+        let Some(host) = self.find(label).ok().and_then(|id| self.nodes.get(&id)) else { return false };
+        let Some((epoch, _)) = &host.backup else { return false };
+        host.process.as_ref().is_some_and(|process| *epoch == process.replica().topology_epoch())
     }
 
     /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
@@ -125,6 +131,8 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
         let id = self.find_running(label)?;
+
+        // The damage may erase the incarnation from the disk, so the checkers note it first.
         let incarnation = self.keep_incarnation(id);
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.was_disk_damaged = true;
@@ -133,12 +141,15 @@ impl Cluster {
             observer.memberships.on_disk(id, incarnation);
             observer.memberships.on_created(id);
         }
+
         if damage == DiskCorruption::Backup {
             self.stop_before_loss(id, "");
         } else {
             self.power_loss(label)?;
         }
         self.checkers.on_damage(id);
+
+        // An injected disk fault would fail the simulator's own writes, so it is off until they are done.
         let disk = self.simulation.dir.disk_of(label);
         disk.clear_faults();
         let damaged = match damage {
@@ -148,6 +159,7 @@ impl Cluster {
         };
         damaged.map_err(|error| StorageError::writing(label, &error))?;
         self.apply_disk_fault(id);
+
         self.note(TraceEvent { what: damage.name(), ..self.event_at(id, "fault") });
         Ok(())
     }
@@ -156,10 +168,13 @@ impl Cluster {
         let label = self.label(id);
         disk.remove_dir_all(&label)?;
         disk.create_dir(&label)?;
-        for (name, bytes) in self.nodes.get(&id).and_then(|host| host.backup.as_ref()).iter().flat_map(|it| &it.1) {
-            let file = disk.create(name)?;
-            file.append(bytes)?;
-            file.sync()?;
+
+        if let Some((_, files)) = self.nodes.get(&id).and_then(|host| host.backup.as_ref()) {
+            for (name, bytes) in files {
+                let file = disk.create(name)?;
+                file.append(bytes)?;
+                file.sync()?;
+            }
         }
         disk.sync_dir(&label)
     }
@@ -168,12 +183,16 @@ impl Cluster {
         let mut below = |len: usize| self.crash_rng.below(len.max(1) as u64) as usize;
         let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
         let Some(segment) = segments.get(below(segments.len())) else { return Ok(()) };
+
         let file = disk.open(&format!("{label}/{segment}"))?;
         let mut bytes = vec![0; file.size()? as usize];
         file.read_at(0, &mut bytes)?;
+
         let at = below(bytes.len());
         let Some(byte) = bytes.get_mut(at) else { return Ok(()) };
         *byte ^= 1 << below(8);
+
+        // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
         file.truncate(at as u64)?;
         file.append(&bytes[at..])?;
         file.sync()
@@ -190,11 +209,15 @@ impl Cluster {
         let id = self.find(label)?;
         if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
-        } else if self.log_error(id).is_some() {
+        }
+        if self.log_error(id).is_some() {
+            // A failed log stays stopped for the life of its process, so that process has to end first.
             self.kill(label)?;
         } else if !self.is_down(id) {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
+
+        // An error is held back until the checkers have seen whether the node refused its disk.
         let started = self.replace_log_if_missing(label).and_then(|missing| {
             let config = self.node_config(id, label);
             Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
@@ -202,13 +225,19 @@ impl Cluster {
         let is_refused = matches!(&started, Err(Error::Storage(error)) if error.is_damage());
         self.checkers.on_restart(&self.simulation, id, is_refused);
         let (missing, log) = started?;
+
         self.checkers.hit(Probe::TornTail, u64::from(log.torn.is_some()));
-        self.account_for_losses(id, log.set_aside.is_some() || log.lacks_end || missing.is_some());
+        let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
+        self.account_for_losses(id, has_noticed_damage);
         self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
-        let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
-        let lost_vote = self.has_lost_vote(id).then(|| format!("note: {label}: {lost_vote}"));
+
         let mut notes = self.dir.directory.take_notes();
-        notes.extend([missing, log.note(label), lost_vote].into_iter().flatten());
+        notes.extend(missing);
+        notes.extend(log.note(label));
+        if self.has_lost_vote(id) {
+            let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
+            notes.push(format!("note: {label}: {lost_vote}"));
+        }
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
     }
 
@@ -216,7 +245,7 @@ impl Cluster {
     fn account_for_losses(&mut self, id: NodeId, has_noticed_damage: bool) {
         let Some(host) = self.simulation.nodes.get_mut(&id) else { return };
         if host.was_disk_damaged && !has_noticed_damage {
-            // The node took the damage for a torn tail or runs on a backup, so it may have lost a vote without knowing it.
+            // The node took the damage for a torn tail, or runs on a backup. It may have lost a vote without knowing.
             host.has_lost_unnoticed = true;
             if let Some(observer) = &mut self.checkers.observer {
                 observer.elections.on_lost(id);
@@ -226,8 +255,10 @@ impl Cluster {
                 self.changes.term = 0;
             }
         }
+
         let Some((topology, held)) = host.held_at_power_loss.take() else { return };
         host.was_disk_damaged = false;
+
         let kept = self.versions_and_floors_at(id);
         for (key, had) in held {
             let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
@@ -249,11 +280,16 @@ impl Cluster {
         self.insert_host(member);
         self.checkers.on_created(id);
         self.checkers.on_faults_changed(&self.simulation);
+
         let config = NodeConfig { topology, contact, ..self.node_config(id, &member.label) };
         if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
             self.simulation.nodes.remove(&id);
-            return Err(if let Error::Storage(error) = error { error.during_creation().into() } else { error });
+            return Err(match error {
+                Error::Storage(error) => error.during_creation().into(),
+                other => other,
+            });
         }
+
         self.note(TraceEvent { number: u64::from(member.vnodes), ..self.event_at(id, "add") });
         Ok(())
     }
@@ -295,17 +331,20 @@ impl Cluster {
         config: NodeConfig,
         cache: &mut TopologyCache,
     ) -> Result<RecoveredState, Error> {
-        let (id, now) = (config.id, self.now);
+        let id = config.id;
+        let now = self.now;
         let (mut node, recovered) = Node::open(config, &self.time_at(id), cache)?;
         node.observe();
         node.set_limits(self.config.limits);
         node.set_rare_branches(self.config.rare_branches);
         node.set_asks_all_once(self.config.asks_all_once);
+
         let newest = recovered.newest.unwrap_or(Version::ZERO);
         self.simulation.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
         // The node's clock follows no version from the future.
         let is_followed = !is_from_future(newest, self.clients_now_at(id));
         self.checkers.values.on_started(id, if is_followed { newest } else { Version::ZERO });
+
         self.simulation.faults.last_disruption = now;
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.start(node, now);
@@ -330,9 +369,11 @@ impl Cluster {
             self.keep_incarnation(id);
             self.checkers.on_created(id);
         }
+
         let was_up = !self.is_down(id);
         if let Some(process) = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take()) {
             self.simulation.faults.last_disruption = self.now;
+            // The metrics cover the whole session, so the counts must outlive the process.
             self.clients.hints_of_gone.add(&process.node.end());
         }
         self.checkers.on_faults_changed(&self.simulation);
@@ -353,9 +394,11 @@ impl Cluster {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
         let former = self.ids_where(|id, _| self.topology.label(id).is_none());
+
         let is_noted = self.dir.directory.set_has_nodes(has_nodes).is_ok();
         // The files stay until the next opening if that opening might still ask for them.
         let may_delete = if has_nodes { former.is_empty() || self.is_topology_durable() } else { is_noted };
+
         for id in former {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
@@ -364,11 +407,13 @@ impl Cluster {
                 // It never became a member, so the next joiner gets its id.
                 self.keep_incarnation(id);
             }
+
             // This closes the files before they are deleted.
             self.end_process(id);
             let Some(Host { label, .. }) = self.simulation.nodes.remove(&id) else { continue };
-            let removed = if may_delete { self.simulation.dir.remove(&label) } else { Ok(()) };
-            notes.extend(removed.err().map(|why| files_remain(&label, &why)));
+            if may_delete && let Err(why) = self.simulation.dir.remove(&label) {
+                notes.push(files_remain(&label, &why));
+            }
             self.note(self.event_at(id, "stop"));
         }
         notes
@@ -385,12 +430,15 @@ impl Cluster {
 
     /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
     pub(super) fn log_clock(&mut self) {
-        let (now, interval) = (self.now, if self.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL });
-        if now.since(self.clock_logged) >= interval {
-            self.clock_logged = now;
-            for id in self.ids_where(|id, _| self.is_responsive(id)) {
-                self.with_node(id, |node, _| node.note_clock(now));
-            }
+        let now = self.now;
+        let interval = if self.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
+        if now.since(self.clock_logged) < interval {
+            return;
+        }
+
+        self.clock_logged = now;
+        for id in self.ids_where(|id, _| self.is_responsive(id)) {
+            self.with_node(id, |node, _| node.note_clock(now));
         }
     }
 
@@ -398,10 +446,16 @@ impl Cluster {
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     pub fn sync_host(&mut self) -> Result<(), Error> {
-        for host in self.simulation.nodes.values().filter(|_| self.simulation.config.sync != SyncPolicy::Never) {
+        if self.config.sync == SyncPolicy::Never {
+            return Ok(());
+        }
+
+        for host in self.simulation.nodes.values() {
             let Some(process) = &host.process else { continue };
-            let synced = self.simulation.dir.disk_of(&host.label).sync_inner();
-            synced.map_err(|(file, error)| process.replica().store().stop(&file, &error))?;
+            if let Err((file, error)) = self.simulation.dir.disk_of(&host.label).sync_inner() {
+                // The log stops after a failed sync, because a later success would prove nothing.
+                return Err(process.replica().store().stop(&file, &error).into());
+            }
         }
         Ok(())
     }
@@ -419,9 +473,11 @@ impl Cluster {
         let mut closed = 0;
         for store in self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none()) {
             store.sync()?;
+
             // If an append fails, the sync reports it.
             let _ = store.log_clock(self.now);
             let sealed = store.sync().and_then(|()| {
+                // The close record says that everything before it is synced, so it needs a sync on both sides.
                 let _ = store.log_close(self.now.plus(Time(1)));
                 store.sync()
             });

@@ -21,13 +21,16 @@ impl Cluster {
         let leaders = self.observers().filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.term_of(*id));
         let newest = self.observers().map(|(id, _)| self.term_of(id)).max().unwrap_or(self.changes.term);
-        let (label, term) = (leader.map(|id| self.label(id)), leader.map_or(newest, |id| self.term_of(id)));
+        let term = leader.map_or(newest, |id| self.term_of(id));
+
+        // The term must match too, because one node may lead in several terms.
         let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
         let (informed, others): (Vec<_>, Vec<_>) = self.observers().partition(|(_, agent)| knows(agent));
+
         let voters = self.topology.record().voters.iter();
         let members = self.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: label,
+            leader: leader.map(|id| self.label(id)),
             is_ready: leader.is_some_and(|leader| self.is_ready_to_lead(leader)),
             term,
             epoch: self.topology.epoch(),
@@ -49,7 +52,8 @@ impl Cluster {
     }
 
     fn no_leader_reason(&self) -> NoLeaderReason {
-        let (voters, missing) = (&self.topology.record().voters, Vec::from_iter(self.missing_voters()));
+        let voters = &self.topology.record().voters;
+        let missing = Vec::from_iter(self.missing_voters());
         let named = self.labels_of(voters).join(", ");
         let why = match (&voters[..], &missing[..]) {
             ([], _) => "there are no voters".to_owned(),
@@ -64,11 +68,13 @@ impl Cluster {
     fn remedy(&self, missing: &[NodeId]) -> String {
         let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
         let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
+
         let members = self.ring_members();
         let nobody_votes = !members.is_empty() && members.iter().all(|member| self.has_lost_vote(member.id));
         let down = self.labels_of(missing.iter().filter(|id| self.is_down(**id)));
         let stopped = self.topology.record().voters.iter().find(|id| self.log_error(**id).is_some());
-        if let (true, [alone]) = (nobody_votes, &self.members()[..]) {
+
+        if nobody_votes && let [alone] = &self.members()[..] {
             reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
         } else if nobody_votes {
             "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
@@ -100,23 +106,34 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let only = seen_by.map(|label| self.find_observer(label)).transpose()?;
-        let observers: Vec<_> = only.map_or_else(|| self.observers().collect(), |only| vec![only]);
+        let observers: Vec<_> = match only {
+            Some(only) => vec![only],
+            None => self.observers().collect(),
+        };
+
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
             for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(self.monotonic()) {
                 let id = label.map_or_else(|| self.label(node), |label| label.to_string());
-                let (state, as_seen_by) = (state.name(), self.label(observer));
+                let state = state.name();
+                let as_seen_by = self.label(observer);
                 rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }
         }
-        let mut notes = down_note(&self.down_nodes(), "its view is not shown", "their views are not shown");
-        let paused = self.processes().filter(|(id, _)| self.faults.is_paused(*id));
-        notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.label(id))));
+
+        // The notes name the views that are missing, which matters only if all views were asked for.
+        let mut notes = Vec::new();
+        if seen_by.is_none() {
+            notes = down_note(&self.down_nodes(), "its view is not shown", "their views are not shown");
+            let paused = self.processes().filter(|(id, _)| self.faults.is_paused(*id));
+            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.label(id))));
+        }
+
         Ok(MembersReport {
             members: rows.into_values().collect(),
             leaders: observers.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
             seen_by: seen_by.map(str::to_owned),
-            notes: if seen_by.is_none() { notes } else { Vec::new() },
+            notes,
         })
     }
 
@@ -128,18 +145,21 @@ impl Cluster {
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
         let (observer, agent) = self.find_observer(label)?;
         let topology = self.topology_at(observer).unwrap_or_else(|| self.empty_topology());
-        let (views, shares) = (agent.view(self.monotonic()), shares(topology.ring(), usize::MAX));
+        let views = agent.view(self.monotonic());
+        let shares = shares(topology.ring(), usize::MAX);
+        let own_log_bytes = self.store(observer).map(|store| store.stats().log_bytes);
+        let vitality = |id: NodeId| match views.iter().find(|view| view.node == id) {
+            // Incarnation 0 means that the observer has never heard from the member.
+            Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
+            Some(MemberView { state: MemberState::Up | MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
+            Some(_) => NodeStatus::Down,
+        };
+
         let members = topology.nodes().into_iter().map(|member| StatusReport {
             id: member.label.to_string(),
-            vitality: match views.iter().find(|view| view.node == member.id) {
-                _ if member.id == observer => NodeStatus::Up,
-                // Incarnation 0 means that the observer has never heard from the member.
-                Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
-                Some(MemberView { state: MemberState::Up | MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
-                Some(_) => NodeStatus::Down,
-            },
+            vitality: if member.id == observer { NodeStatus::Up } else { vitality(member.id) },
             phase: phase(&topology, member.id),
-            load_bytes: self.store(observer).filter(|_| member.id == observer).map(|store| store.stats().log_bytes),
+            load_bytes: if member.id == observer { own_log_bytes } else { None },
             tokens: member.vnodes,
             owns: shares.get(&member.id).copied().unwrap_or_default(),
             host_id: self.config.host_id(&member.label),

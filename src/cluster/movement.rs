@@ -9,12 +9,14 @@ use crate::types::{Key, Time};
 impl Cluster {
     /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
     pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        self.plan(&Change::Add(self.joiner(label, weight)?))
+        let member = self.joiner(label, weight)?;
+        self.plan(&Change::Add(member))
     }
 
     /// Does a dry run of [`Cluster::remove_nodes`] with `force`.
     pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
-        self.plan(&self.removal(labels, true)?.1)
+        let (_, change) = self.removal(labels, true)?;
+        self.plan(&change)
     }
 
     fn plan(&self, change: &Change) -> Result<RingPlan, Error> {
@@ -24,8 +26,11 @@ impl Cluster {
 
     /// Starts tracking a change, if nodes join or leave in it.
     pub(super) fn track(&self, change: &Change) -> Option<MoveTracker> {
-        let moves_data = matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_));
-        MoveTracker::open(&self.topology, change, &moves_data.then(|| self.stored_keys())?)
+        // `MoveTracker::open` checks this too, but only after the keys have been listed, which takes O(keys).
+        if !matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_)) {
+            return None;
+        }
+        MoveTracker::open(&self.topology, change, &self.stored_keys())
     }
 
     pub(super) fn move_report(

@@ -56,18 +56,21 @@ impl PendingClients {
 impl Cluster {
     /// Writes a value and waits for the answer.
     pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        self.start_put(key, value, options).and_then(|id| self.wait_for_write(id))
+        let id = self.start_put(key, value, options)?;
+        self.wait_for_write(id)
     }
 
     /// Deletes a key and waits for the answer. A read at the same level goes first, to set [`WriteReport::existed`].
     pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        self.start_delete(key, options).and_then(|id| self.wait_for_write(id))
+        let id = self.start_delete(key, options)?;
+        self.wait_for_write(id)
     }
 
     /// Reads a key and waits for the answer.
     pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
-        let answer = self.start_get(key, options).and_then(|id| self.wait(id))?;
-        if let OpReport::Read(report) = answer { Ok(report) } else { unreachable!("a get ends with a read report") }
+        let id = self.start_get(key, options)?;
+        let OpReport::Read(report) = self.wait(id)? else { unreachable!("a get ends with a read report") };
+        Ok(report)
     }
 
     /// Starts a put without waiting.
@@ -109,8 +112,14 @@ impl Cluster {
             let processes = cluster.processes().filter(|(id, _)| cluster.is_responsive(*id));
             processes.flat_map(|(_, process)| process.node.tasks().map(|task| task.operation())).collect::<Vec<_>>()
         };
+
+        // Operations that start later are not waited for. Simulated clients would keep starting new ones.
         let newest = running(self).into_iter().max();
-        while running(self).into_iter().any(|operation| Some(operation) <= newest) && self.step() {}
+        while running(self).into_iter().any(|operation| Some(operation) <= newest) {
+            if !self.step() {
+                break;
+            }
+        }
     }
 
     fn wait_for_write(&mut self, id: OperationId) -> Result<WriteReport, Error> {
@@ -121,14 +130,17 @@ impl Cluster {
     /// Starts an operation without waiting. The size of its value is not checked.
     pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.clients.next_operation);
-        self.admit(id, key, op, options).map(|()| id)
+        self.admit(id, key, op, options)?;
+        Ok(id)
     }
 
     /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
     fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
-        let (kind, levels) = (kind_of(&op), self.config.levels);
+        let kind = kind_of(&op);
+        let levels = self.config.levels;
         let level = options.level.unwrap_or(if kind == OperationKind::Get { levels.read } else { levels.write });
         let coordinator = self.choose_coordinator(&key, kind != OperationKind::Get, level, options.via.as_deref());
+
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
         if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
             self.clients.counts.issued += 1;
@@ -136,19 +148,24 @@ impl Cluster {
             self.clients.metrics.ended(None, kind, OpStatus::Failed, Time(0));
             self.record(Recorder::on_refused);
         }
-        let (coordinator, what) = (coordinator?, kind.name());
+        let coordinator = coordinator?;
+
+        let what = kind.name();
         self.clients.next_operation += 1;
         self.clients.counts.issued += 1;
         self.note(TraceEvent { what, key: Some(key.clone()), number: id.0, ..self.event_at(coordinator, "start") });
         let value = if let ClientOp::Put { value, .. } = &op { value.as_ref() } else { None };
         self.record(|recorder, simulation| recorder.on_start(simulation, id, coordinator, (what, &key, value), level));
+
         let is_foreign = options.via.is_some() && !self.topology.is_replica(coordinator, key.token());
         self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
         self.checkers.on_request(&self.simulation, id, &key, level);
+
         let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let request = ClientRequest { key, op, level, deadline: self.monotonic().plus(self.config.timeout) };
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.now, epoch };
         self.clients.open.insert(id, Box::new(client));
+
         if self.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
             self.defer(SimEvent::ClientRequest { node: coordinator, operation: id });
@@ -156,8 +173,13 @@ impl Cluster {
         } else {
             self.on_client_request(id);
         }
+
+        // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
         let has_failed = self.clients.answers.get(&id).is_some_and(Result::is_err);
-        if has_failed { self.take_answer(id).transpose().map(drop) } else { Ok(()) }
+        if has_failed && let Some(Err(error)) = self.take_answer(id) {
+            return Err(error);
+        }
+        Ok(())
     }
 
     /// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
@@ -165,12 +187,14 @@ impl Cluster {
     fn choose_coordinator(&self, key: &Key, is_write: bool, level: Level, via: Option<&str>) -> Result<NodeId, Error> {
         if self.clients.open.len() >= MAX_IN_FLIGHT {
             return Err(Error::Busy { in_flight: self.clients.open.len() });
-        } else if is_write {
+        }
+        if is_write {
             self.check_room()?;
         }
         if let Some(label) = via {
             return self.find_coordinator(label);
         }
+
         let replicas = self.topology.replicas(key.token()).as_slice();
         let serving = || replicas.iter().filter(|id| self.nodes.get(id).is_some_and(|host| host.is_serving()));
         match serving().find(|id| !self.is_known_to_hang(**id)).or_else(|| serving().next()) {
@@ -187,10 +211,15 @@ impl Cluster {
     /// Gives a request to its coordinator, unless the client has given up.
     pub(super) fn on_client_request(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get_mut(&id) else { return };
-        if let (ClientOp::Put { expires, .. }, Some(ttl)) = (&mut client.request.op, client.ttl) {
+        // The TTL counts from now, by the coordinator's clock, which may be skewed.
+        if let Some(ttl) = client.ttl
+            && let ClientOp::Put { expires, .. } = &mut client.request.op
+        {
             *expires = Some(self.simulation.clients_now_at(client.coordinator).plus(ttl));
         }
-        let (coordinator, request) = (client.coordinator, client.request.clone());
+
+        let coordinator = client.coordinator;
+        let request = client.request.clone();
         if self.with_node(coordinator, |node, now| node.request(now, id, request)).is_none() {
             self.finish(id, Err(Error::NoNodes));
         }
@@ -200,6 +229,7 @@ impl Cluster {
     pub(super) fn on_version(&mut self, node: NodeId, id: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
         self.simulation.newest = self.newest.max(entry.version);
         self.check_new_version(node, key, entry.version);
+
         // The history trusts the node for the version only: the value comes from the client.
         let (value, expires) = match self.clients.open.get(&id).map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
@@ -207,6 +237,8 @@ impl Cluster {
             None => (entry.value.clone(), entry.expires),
         };
         self.checkers.acks.on_write(key, &Entry { value, version: entry.version, expires });
+
+        // If a write gets another version, it keeps the start that was noted with its first one.
         if self.process(node).is_none_or(|process| process.write_starts.contains_key(&id)) {
             return;
         }
@@ -231,15 +263,19 @@ impl Cluster {
             Ok(Outcome::Indeterminate(_)) | Err(_) => {}
         }
         self.record_write(node, answer);
+
+        // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
         let Some(client) = self.clients.open.get(&answer.operation) else { return };
         let started = client.started;
         self.checkers.check_available(&self.simulation, node, answer, (started, client.epoch));
         self.checkers.check_not_hidden(&self.simulation, node, answer, started);
+
         let report = match &answer.outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let replicas = answer.planned.replicas.as_slice();
                 let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
                 let reasons = silent.map(|id| (id, self.why_silent(id, Some(node), self.log_state(id).into())));
+                // The reason is empty if nothing is known to be wrong. Such a replica may just be late.
                 let unreachable = reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.label(id), why));
                 Ok(OpReport::Written(WriteReport {
                     key: answer.key.bytes().to_vec(),
@@ -265,11 +301,15 @@ impl Cluster {
 
     /// Enters an acknowledged or indeterminate write in the ack history.
     fn record_write(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let (Some(entry), Some(process)) = (&answer.written, self.simulation.process_mut(node)) else { return };
+        let Some(entry) = &answer.written else { return };
+        let Some(process) = self.simulation.process_mut(node) else { return };
         let Some(start) = process.write_starts.remove(&answer.operation) else { return };
-        let (key, now) = (&answer.key, self.simulation.now);
+
+        let key = &answer.key;
+        let now = self.simulation.now;
         match &answer.outcome {
             Ok(Outcome::Stored { newer, .. }) => {
+                // A node that confirmed as a future owner drops its copy if that ring change has aborted.
                 let holds = |node: &NodeId| self.simulation.keeps_confirmed(*node, key);
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
                 let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
@@ -283,21 +323,36 @@ impl Cluster {
 
     fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
-        let (key, entry) = (&answer.key, entry.as_ref());
-        entry.inspect(|entry| self.checkers.acks.on_read(key, entry, self.simulation.latest_clock()));
+        let key = &answer.key;
+        let entry = entry.as_ref();
         let version = entry.map(|entry| entry.version);
+
+        if let Some(entry) = entry {
+            self.checkers.acks.on_read(key, entry, self.simulation.latest_clock());
+        }
         self.checkers.on_found(&self.simulation, answer.operation, node, key, version);
-        version.inspect(|version| self.checkers.on_returned(&self.simulation, node, answer, *version));
+        if let Some(version) = version {
+            self.checkers.on_returned(&self.simulation, node, answer, version);
+        }
+
         // A conflict is reported only once, so it must go to a report that a person sees.
         let is_seen = !self.is_served && !self.workload.waits_for(answer.operation);
-        let winner = version.filter(|_| is_seen && answer.versions_seen > 1);
-        let lost = winner.map(|version| self.checkers.acks.report_conflicts(Some((key, version))));
+        let mut lost = Vec::new();
+        if is_seen
+            && answer.versions_seen > 1
+            && let Some(winner) = version
+        {
+            lost = self.checkers.acks.report_conflicts(Some((key, winner)));
+        }
+
         let value = entry.and_then(|entry| entry.visible(self.clients_now_at(node))).cloned();
         let is_expired = value.is_none() && entry.is_some_and(|entry| entry.value.is_some());
         self.checkers.hit(Probe::ExpiredValue, u64::from(is_expired));
+
         let missed = self.checkers.acks.missed(key, (version, value.is_some()), started);
-        let missed =
-            missed.map(|it| MissedWrite { write: self.write_summary(it), before: started.since(it.acknowledged) });
+        let missed = missed
+            .map(|write| MissedWrite { write: self.write_summary(write), before: started.since(write.acknowledged) });
+
         Some(OpReport::Read(ReadReport {
             key: key.bytes().to_vec(),
             value,
@@ -308,7 +363,7 @@ impl Cluster {
             expires: entry.and_then(|entry| entry.expires),
             repaired: self.labels_of(repaired.as_slice()),
             missed,
-            lost: self.lost_writes(lost.iter().flatten()),
+            lost: self.lost_writes(lost.iter()),
             took: self.now.since(started),
         }))
     }
@@ -324,25 +379,33 @@ impl Cluster {
     /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get(&id) else { return };
-        let why = match self.process(client.coordinator) {
-            _ if self.faults.is_paused(client.coordinator) => "paused while coordinating this request",
+        let is_paused = self.faults.is_paused(client.coordinator);
+        if !is_paused
+            && let Some(process) = self.process(client.coordinator)
+            && process.node.tasks().any(|task| task.operation() == id && !task.is_answered())
+        {
             // The coordinator has resumed, and answers at the deadline itself.
-            Some(process) if process.node.tasks().any(|task| task.operation() == id && !task.is_answered()) => return,
-            _ => "died while coordinating this request",
-        };
-        let needed = client.request.level.need(self.topology.replicas(client.request.key.token()).len());
-        let (acks, missing) = (Vec::new(), vec![(self.label(client.coordinator), why.into())]);
-        match client.request.op {
-            ClientOp::Get => self.finish(id, Err(Error::ReadTimeout { needed, acks, missing })),
-            _ => self.finish(id, Err(Error::WriteTimeout { needed, acks, missing })),
+            return;
         }
+
+        let why =
+            if is_paused { "paused while coordinating this request" } else { "died while coordinating this request" };
+        let needed = client.request.level.need(self.topology.replicas(client.request.key.token()).len());
+        let missing = vec![(self.label(client.coordinator), why.into())];
+        let error = match client.request.op {
+            ClientOp::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
+        };
+        self.finish(id, Err(error));
     }
 
     /// Counts and records an answer, and delivers it to the client.
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.clients.open.remove(&id) else { return };
         let PendingClient { coordinator, request: ClientRequest { key, op, .. }, started, .. } = *client;
-        let (took, counts) = (self.now.since(started), &mut self.clients.counts);
+        let took = self.now.since(started);
+
+        let counts = &mut self.clients.counts;
         let status = OpStatus::of(&answer);
         let (count, what) = match status {
             OpStatus::Ok => (&mut counts.ok, "ok"),
@@ -350,6 +413,7 @@ impl Cluster {
             OpStatus::Failed => (&mut counts.failed, "failed"),
         };
         *count += 1;
+
         self.checkers.on_answered(&self.simulation, id, coordinator, took);
         self.clients.metrics.ended(Some(coordinator), kind_of(&op), status, took);
         if let Some(recorder) = &mut self.recorder {
@@ -357,16 +421,22 @@ impl Cluster {
             recorder.on_losses(&self.simulation, id, &self.checkers.acks);
         }
         self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.event_at(coordinator, "answer") });
+
         if !self.on_workload_answer(id, &answer, took) {
             self.clients.answers.insert(id, answer);
         }
+
+        // This may have been the last client of a node that has left the ring.
         self.finish_retirement();
     }
 
     /// Describes why the log of a node takes no writes. The text is empty if it takes them.
     pub(super) fn log_state(&self, id: NodeId) -> &'static str {
-        let describe = |code| if code == ErrorCode::DiskFull { "read-only, its disk is full" } else { FLUSH_FAILED };
-        self.log_error(id).map_or("", |error| describe(error.code()))
+        match self.log_error(id) {
+            Some(error) if error.code() == ErrorCode::DiskFull => "read-only, its disk is full",
+            Some(_) => FLUSH_FAILED,
+            None => "",
+        }
     }
 
     /// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.

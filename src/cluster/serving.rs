@@ -50,6 +50,7 @@ impl Cluster {
         if self.has_event_by(until) {
             return self.step();
         }
+
         self.simulation.now = self.now.max(until);
         self.log_clock();
         false
@@ -64,6 +65,8 @@ impl Cluster {
             // This one token has more keys than fit into the page.
             return self.keys_from(from, limit.max(1).saturating_mul(2));
         }
+
+        // From `next` on, the page of some node is incomplete, and a newer version or a tombstone may be missing.
         let is_wanted = |listed: &KeyListing| listed.visible && next.is_none_or(|next| listed.key.token() < next);
         (merged.into_iter().filter(is_wanted).map(|listed| listed.key).collect(), next)
     }
@@ -79,12 +82,18 @@ impl Cluster {
     /// Merges one page of each node that is up, keeping the newest version of each key. Also returns the first token
     /// at which some node's page was cut off.
     fn merge_pages(&self, range: TokenRange, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, Option<Token>) {
-        let (mut merged, mut next) = (Vec::new(), None);
+        let mut merged: Vec<KeyListing> = Vec::new();
+        let mut next: Option<Token> = None;
         for id in self.nodes.keys() {
             let (page, has_more) = self.list_node(*id, range, after, limit);
-            next = page.last().filter(|_| has_more).map(|listed| listed.key.token()).into_iter().chain(next).min();
+            if has_more && let Some(last) = page.last() {
+                let cut_at = last.key.token();
+                next = Some(next.map_or(cut_at, |earlier| earlier.min(cut_at)));
+            }
             merged.extend(page);
         }
+
+        // The newest version of each key sorts first, because `dedup_by` keeps the first.
         let age = |listed: &KeyListing| (listed.version, listed.visible);
         merged.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| age(other).cmp(&age(one))));
         merged.dedup_by(|later, first| later.key == first.key);
@@ -93,8 +102,8 @@ impl Cluster {
 
     /// Returns the statistics that need no scan of the keys.
     pub(crate) fn quick_stats(&self) -> QuickStats {
-        let (nodes, is_on_disk) = (self.nodes.len(), self.dir.directory.is_locked());
-        let mut total = QuickStats { nodes, is_on_disk, ..QuickStats::default() };
+        let is_on_disk = self.dir.directory.is_locked();
+        let mut total = QuickStats { nodes: self.nodes.len(), is_on_disk, ..QuickStats::default() };
         for (_, process) in self.processes() {
             let stats = process.replica().store().stats();
             total.nodes_up += 1;

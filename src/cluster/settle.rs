@@ -23,13 +23,18 @@ impl Cluster {
         tasks_before: u64,
         timer: &mut WaitTimer,
     ) -> Poll<Result<Vec<String>, Error>> {
-        let is_over = !self.is_settling(started, self.now.since(timer.since) < LEADER_TIMEOUT);
+        // The leader may never hear of a node, for example behind a partition, so that part of the wait has a timeout.
+        let may_hear = self.now.since(timer.since) < LEADER_TIMEOUT;
+        let is_over = !self.is_settling(started, may_hear);
         let result = ready!(self.poll_change(timer, is_over));
+
         let tasks = self.changes.tasks_since(tasks_before);
         let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| self.task_note(*task, outcome)).collect();
+
         let unsettled = started.iter().copied().filter(|id| !self.is_settled(*id));
         let blocker = match result {
             Ok(()) => {
+                // A node for which a task has ended needs no second note.
                 let ignored = unsettled.clone().filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
                 notes.extend(ignored.map(|id| self.waiting_note(id)));
                 None
@@ -46,6 +51,7 @@ impl Cluster {
             }
             Err(error) => return Poll::Ready(Err(error)),
         };
+
         if let Some((percent, needs)) = blocker {
             let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
             notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", self.label(id))));
@@ -73,8 +79,12 @@ impl Cluster {
             let is_unheard = started.iter().any(|id| !self.is_heard_by(leader, *id));
             leader.next_task(self.monotonic()).is_some() || (may_hear && is_unheard)
         };
-        self.ring_change().is_some()
-            || (self.processes().any(|(id, _)| !self.is_settled(id)) && self.leader_agent().is_none_or(has_work))
+
+        if self.ring_change().is_some() {
+            return true;
+        }
+        // Without a leader the wait goes on, and `poll_change` ends it if none is elected.
+        self.processes().any(|(id, _)| !self.is_settled(id)) && self.leader_agent().is_none_or(has_work)
     }
 
     fn is_settled(&self, id: NodeId) -> bool {
@@ -92,8 +102,10 @@ impl Cluster {
     /// Describes the outcome of a leader's task, if the operator should know it.
     fn task_note(&self, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
         let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
-        let (label, is_restore) = (self.label(id), matches!(task, LeaderTask::Restore(_)));
+        let label = self.label(id);
+        let is_restore = matches!(task, LeaderTask::Restore(_));
         let limited = self.limitation(id);
+
         Some(match *outcome {
             ChangeOutcome::Complete(_) if !is_restore => return None,
             ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
@@ -103,16 +115,21 @@ impl Cluster {
             ChangeOutcome::Complete(_) => {
                 format!("{label} may have lost data, so it was restored from the other replicas")
             }
-            ChangeOutcome::Aborted { silent } => match (is_restore, silent == id, self.label(silent)) {
-                (true, true, _) => format!("{label} {limited}: it does not answer the leader"),
-                (true, false, other) => format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}"),
-                (false, true, _) => {
+            ChangeOutcome::Aborted { silent } if silent == id => {
+                if is_restore {
+                    format!("{label} {limited}: it does not answer the leader")
+                } else {
                     format!("{label} does not answer the leader: it has not received the current ring yet")
                 }
-                (false, false, other) => {
+            }
+            ChangeOutcome::Aborted { silent } => {
+                let other = self.label(silent);
+                if is_restore {
+                    format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}")
+                } else {
                     format!("{label} holds keys that it no longer owns: {other} does not answer")
                 }
-            },
+            }
         })
     }
 
@@ -121,17 +138,23 @@ impl Cluster {
         let label = self.label(id);
         if self.is_down(id) {
             return format!("{label} has gone down again");
-        } else if !self.is_recovering(id) {
+        }
+        if !self.is_recovering(id) {
             return format!("{label} is serving, but no leader has heard from it yet");
         }
+
         let limited = self.limitation(id);
         let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));
         let awaited = self.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
-        let (nodes, why) = match self.labels_of(&self.missing_voters()) {
-            _ if !awaited.is_empty() => (awaited, NOBODY_KNOWS),
-            voters if !voters.is_empty() => (voters, "without a majority there is no leader to restore it"),
-            _ => return format!("{label} {limited} until a leader hears from it and restores it"),
+        let voters = self.labels_of(&self.missing_voters());
+        let (nodes, why) = if !awaited.is_empty() {
+            (awaited, NOBODY_KNOWS)
+        } else if !voters.is_empty() {
+            (voters, "without a majority there is no leader to restore it")
+        } else {
+            return format!("{label} {limited} until a leader hears from it and restores it");
         };
+
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         format!("{label} {limited} until {} {verb} up: {why}", nodes.join(" and "))
     }

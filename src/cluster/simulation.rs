@@ -168,12 +168,15 @@ impl Simulation {
         if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
             return Ok(());
         }
+
+        // If all nodes are down, a full disk is not the reason why nothing can be written.
         let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
         if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
     }
 
     /// Returns the readings of all clocks of a node.
     pub(super) fn time_at(&self, node: NodeId) -> Now {
+        // A served cluster shows each node the newest version, so that the next version is above all earlier ones.
         let newest = if self.is_served { self.newest } else { Version::ZERO };
         Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
     }

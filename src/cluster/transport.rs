@@ -40,8 +40,10 @@ impl RequestDelays {
             Body::Answer(Ok(Reply::Value { .. } | Reply::Version { .. })) => &self.delays.response,
             _ => return None,
         };
+
         let is_remote = self.data_centres.get(&envelope.from) != self.data_centres.get(&envelope.to);
-        Some(latency.sample(&mut self.rng).plus(if is_remote { self.delays.remote } else { Time(0) }))
+        let extra = if is_remote { self.delays.remote } else { Time(0) };
+        Some(latency.sample(&mut self.rng).plus(extra))
     }
 }
 
@@ -58,7 +60,9 @@ impl Cluster {
 
     /// Calls `act` on a node and carries out its outputs. Returns `None` if the node is down.
     pub(super) fn with_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
-        self.step_node(id, act).inspect(|_| self.handle_outputs(id))
+        let result = self.step_node(id, act)?;
+        self.handle_outputs(id);
+        Some(result)
     }
 
     /// Calls `act` on a node and leaves its outputs queued, so that observers can look first.
@@ -70,24 +74,31 @@ impl Cluster {
     /// Carries out all outputs of a node, then schedules its next commit and its next timer.
     pub(super) fn handle_outputs(&mut self, id: NodeId) {
         // All nodes share one buffer. A nested call finds it taken, and uses a new one.
-        let (mut outputs, now) = (std::mem::take(&mut self.outputs), self.now);
+        let mut outputs = std::mem::take(&mut self.outputs);
+        let now = self.now;
+
+        // Handling an output may call the node again, or remove it. So each round looks the node up anew.
         while let Some(host) = self.simulation.nodes.get_mut(&id) {
             let generation = host.generation;
             let Some(mut process) = host.process.as_mut() else { break };
             process.node.swap_outputs(&mut outputs);
+
             if outputs.is_empty() {
                 if let Some(durability) = process.node.begin_commit() {
                     self.schedule_commit(id, generation, durability);
                     let Some(same) = self.simulation.process_mut(id) else { break };
                     process = same;
                 }
+
                 // A timer that is due now stays: an input in the same microsecond must not postpone it.
                 if process.timer.is_none_or(|timer| timer.at() > now) {
+                    // The node counts in monotonic time. A timer in the same microsecond could keep time from moving.
                     let at = process.node.wake_at().since(BOOTED_BEFORE).max(now.plus(Time(1)));
                     self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
                 }
                 break;
             }
+
             for output in outputs.drain(..) {
                 match output {
                     NodeOutput::Send(envelope) => self.send(envelope),
@@ -103,14 +114,17 @@ impl Cluster {
         let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
+        // The delays of `set_delays` replace those of the disks.
         let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
         let ends = self.now.plus(delay);
+
         if slowness > 1.0
             && let Some(host) = self.simulation.nodes.get_mut(&id)
         {
             host.slow_until = ends;
             self.simulation.faults.slow_until = self.faults.slow_until.max(ends);
         }
+
         if syncs {
             // Of two events at one time, the one that was scheduled first is played first.
             self.spring_sync_trap(id, ends);
@@ -129,22 +143,30 @@ impl Cluster {
             return;
         }
         self.disk_work += 1;
+
         let Some(CommitResult { durability, replies, failure }) = self.step_node(id, Node::commit).flatten() else {
             return;
         };
+
         let success = if durability == Durability::Synced { "synced" } else { "written" };
         let what = if failure.is_some() { "failed" } else { success };
         self.note(TraceEvent { what, number: replies as u64, ..self.event_at(id, "commit") });
-        failure.inspect(|refusal| self.checkers.probe_failed_log(refusal));
+        if let Some(refusal) = &failure {
+            self.checkers.probe_failed_log(refusal);
+        }
+
         self.handle_outputs(id);
     }
 
     pub(super) fn on_timer(&mut self, id: NodeId, generation: u64) {
         let Some(process) = self.same_process(id, generation) else { return };
         process.timer = None;
+
+        // The probe looks for tombstones that maintenance purges, so they are counted only if maintenance is due.
         let may_collect = process.node.maintenance_at() <= self.monotonic() && self.is_watched();
         let tombstones = |cluster: &Cluster| cluster.store(id).map_or(0, |store| store.stats().tombstones);
         let before = if may_collect { tombstones(self) } else { 0 };
+
         self.with_node(id, Node::on_time);
         self.record(|recorder, simulation| recorder.after_agent(simulation, id));
         if before > 0 {
@@ -155,10 +177,59 @@ impl Cluster {
     /// Sends a message. A node's message to itself bypasses the network.
     fn send(&mut self, mut envelope: Envelope) {
         let Envelope { from, to, request_id, .. } = envelope;
-        match (&envelope.body, request_id) {
+        self.observe_outgoing(&envelope);
+        let number = self.record(|recorder, simulation| recorder.on_send(simulation, &envelope)).unwrap_or(UNRECORDED);
+        if !envelope.travels() {
+            self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
+            return;
+        }
+
+        self.note_message(&envelope, [from, to], "send", envelope.digest());
+        self.checkers.on_send(&self.simulation, &envelope);
+
+        let mut is_damaged = false;
+        if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
+            && let Some(damaged) = self.simulation.network.damage(bytes)
+        {
+            *bytes = damaged.into();
+            is_damaged = true;
+        }
+
+        let traffic = if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
+        let (delay, again) = match self.simulation.network.send(from, to, traffic) {
+            MessageFate::Dropped => return self.note_end(&envelope, number, "drop"),
+            MessageFate::Cut => return self.note_end(&envelope, number, "cut"),
+            MessageFate::InFlight { delay, again } => (delay, again),
+        };
+
+        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
+            self.checkers.on_too_long(&self.simulation, &envelope);
+            // The network has counted the duplicate too.
+            if again.is_some() {
+                self.simulation.network.arrived(false);
+            }
+            return self.lose_message(&envelope, number, "drop");
+        }
+
+        if let Some(delay) = again {
+            self.note_message(&envelope, [from, to], "duplicate", 0);
+            let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
+            self.queue.schedule(self.now.plus(delay), duplicate);
+        }
+
+        let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
+        let Some(delay) = self.spring_trap(&envelope, delay, number) else {
+            return self.lose_message(&envelope, number, "drop");
+        };
+        self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+    }
+
+    /// Shows a message to the move tracker and the checkers before it is sent, also if it is for the sender itself.
+    fn observe_outgoing(&mut self, envelope: &Envelope) {
+        match (&envelope.body, envelope.request_id) {
             (Body::Request(request), RequestId::Change { change, .. }) => {
                 if let Some(tracker) = self.changes.tracker_mut(change) {
-                    tracker.on_request(to, request, self.simulation.now);
+                    tracker.on_request(envelope.to, request, self.simulation.now);
                 }
             }
             (Body::Answer(Err(refusal)), _) => {
@@ -170,104 +241,97 @@ impl Cluster {
             }
             _ => {}
         }
-        self.checkers.on_reply(&self.simulation, &envelope);
-        let number = self.record(|recorder, simulation| recorder.on_send(simulation, &envelope)).unwrap_or(UNRECORDED);
-        if !envelope.travels() {
-            self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
-            return;
-        }
-        self.note_message(&envelope, [from, to], "send", envelope.digest());
-        self.checkers.on_send(&self.simulation, &envelope);
-        let mut is_damaged = false;
-        if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
-            && let Some(damaged) = self.simulation.network.damage(bytes)
-        {
-            (*bytes, is_damaged) = (damaged.into(), true);
-        }
-        let traffic = if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
-        let (delay, again) = match self.simulation.network.send(from, to, traffic) {
-            MessageFate::Dropped => return self.note_end(&envelope, number, "drop"),
-            MessageFate::Cut => return self.note_end(&envelope, number, "cut"),
-            MessageFate::InFlight { delay, again } => (delay, again),
-        };
-        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
-            self.checkers.on_too_long(&self.simulation, &envelope);
-            // The network has counted the duplicate too.
-            again.inspect(|_| self.simulation.network.arrived(false));
-            return self.lose_message(&envelope, number, "drop");
-        }
-        if let Some(delay) = again {
-            self.note_message(&envelope, [from, to], "duplicate", 0);
-            let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(self.now.plus(delay), duplicate);
-        }
-        let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
-        let Some(delay) = self.spring_trap(&envelope, delay, number) else {
-            return self.lose_message(&envelope, number, "drop");
-        };
-        self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+        self.checkers.on_reply(&self.simulation, envelope);
     }
 
     /// Delivers a message, or drops it if its receiver is down.
     pub(super) fn arrive(&mut self, envelope: Envelope, is_damaged: bool, number: u32) {
-        let (id, is_up) = (envelope.to, !self.is_down(envelope.to));
+        let id = envelope.to;
+        let is_up = !self.is_down(id);
         if envelope.travels() {
             self.simulation.network.arrived(is_up);
         }
         if !is_up {
             return self.note_end(&envelope, number, "drop");
         }
+
         self.note_end(&envelope, number, if envelope.travels() { "deliver" } else { "local" });
         if let Some(version) = envelope.body.version() {
             self.simulation.newest = self.newest.max(version);
         }
+
         if self.process(id).is_some_and(|process| process.node.distrusts(&envelope)) {
             // The node ignores the content, so there is no effect to check.
             self.with_node(id, |node, now| node.receive(now, envelope));
             return;
         }
+
         match &envelope.body {
-            Body::RolledBack { .. } => _ = self.with_node(id, |node, now| node.receive(now, envelope)),
-            Body::Request(request) => {
-                self.checkers.before_request(&self.simulation, id, request);
-                let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.simulation, &envelope));
-                let sender = (envelope.from, envelope.request_id);
-                let may_end_recovery = matches!(request, Request::Restored { .. }) && self.is_recovering(id);
-                if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
-                    self.checkers.last_put = self.now;
-                }
-                let (is_get, refusals) = (matches!(request, Request::Get { .. }), self.refusals);
-                let write = self.record(|recorder, simulation| recorder.before_request(simulation, &envelope));
-                self.step_node(id, |node, now| node.receive(now, envelope));
-                if let Some(Some(write)) = write {
-                    self.record(|recorder, simulation| recorder.after_request(simulation, id, write));
-                }
-                self.checkers.after_merge(&self.simulation, id, sender, incoming.unwrap_or_default());
-                if may_end_recovery && !self.is_recovering(id) {
-                    self.checkers.on_restored(&self.simulation, id);
-                }
-                self.handle_outputs(id);
-                if let Some(process) = self.simulation.process_mut(id) {
-                    process.values_read += u64::from(is_get && self.refusals == refusals);
-                }
+            Body::RolledBack { .. } => {
+                self.with_node(id, |node, now| node.receive(now, envelope));
             }
+            Body::Request(_) => self.deliver_request(envelope),
             Body::Answer(_) => self.deliver_answer(envelope),
-            Body::Agent(message) => {
-                let before = self.checkers.before_message(&self.simulation, id, message, is_damaged);
-                if let Some(process) = self.simulation.process_mut(id) {
-                    process.damaged_heard += u64::from(is_damaged);
-                }
-                self.step_node(id, |node, now| node.receive(now, envelope));
-                self.record(|recorder, simulation| recorder.after_agent(simulation, id));
-                self.checkers.after_message(&self.simulation, id, before);
-                self.handle_outputs(id);
-            }
+            Body::Agent(_) => self.deliver_agent_message(envelope, is_damaged),
         }
+    }
+
+    /// Gives a request to its replica. The checkers and the recorder look at the replica before and after.
+    fn deliver_request(&mut self, envelope: Envelope) {
+        let Body::Request(request) = &envelope.body else { return };
+        let id = envelope.to;
+
+        // The node consumes the message, so everything that is needed afterwards is taken from it first.
+        self.checkers.before_request(&self.simulation, id, request);
+        let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.simulation, &envelope));
+        let sender = (envelope.from, envelope.request_id);
+        let may_end_recovery = matches!(request, Request::Restored { .. }) && self.is_recovering(id);
+        if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
+            self.checkers.last_put = self.now;
+        }
+        let is_get = matches!(request, Request::Get { .. });
+        let refusals = self.refusals;
+        let write = self.record(|recorder, simulation| recorder.before_request(simulation, &envelope));
+
+        self.step_node(id, |node, now| node.receive(now, envelope));
+
+        if let Some(Some(write)) = write {
+            self.record(|recorder, simulation| recorder.after_request(simulation, id, write));
+        }
+        self.checkers.after_merge(&self.simulation, id, sender, incoming.unwrap_or_default());
+        if may_end_recovery && !self.is_recovering(id) {
+            self.checkers.on_restored(&self.simulation, id);
+        }
+
+        self.handle_outputs(id);
+        // A refused get has read no value. A refusal is counted when it is sent, so this must follow the outputs.
+        if let Some(process) = self.simulation.process_mut(id) {
+            process.values_read += u64::from(is_get && self.refusals == refusals);
+        }
+    }
+
+    /// Gives a message to the agent of its receiver. The checkers look at the agent before and after.
+    fn deliver_agent_message(&mut self, envelope: Envelope, is_damaged: bool) {
+        let Body::Agent(message) = &envelope.body else { return };
+        let id = envelope.to;
+
+        let before = self.checkers.before_message(&self.simulation, id, message, is_damaged);
+        if let Some(process) = self.simulation.process_mut(id) {
+            process.damaged_heard += u64::from(is_damaged);
+        }
+
+        self.step_node(id, |node, now| node.receive(now, envelope));
+
+        self.record(|recorder, simulation| recorder.after_agent(simulation, id));
+        self.checkers.after_message(&self.simulation, id, before);
+        self.handle_outputs(id);
     }
 
     fn deliver_answer(&mut self, envelope: Envelope) {
         let id = envelope.to;
         self.observe_answer(&envelope);
+
+        // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
         let delivered = |process: &HostProcess| process.node.hints().counts().ended(HintOutcome::Delivered);
         let hint = match envelope.request_id {
             RequestId::Hint { id: hint, .. } if self.is_watched() => self.process(id).and_then(|process| {
@@ -276,8 +340,12 @@ impl Cluster {
             }),
             _ => None,
         };
+
         self.with_node(id, |node, now| node.receive(now, envelope));
-        if let Some((hint, _)) = hint.filter(|(_, before)| self.process(id).map(delivered) > Some(*before)) {
+
+        if let Some((hint, delivered_before)) = hint
+            && self.process(id).map(delivered) > Some(delivered_before)
+        {
             self.checkers.on_hint_delivered(&self.simulation, id, hint);
         }
     }
@@ -286,9 +354,11 @@ impl Cluster {
     fn observe_answer(&mut self, &Envelope { from, to, request_id, ref body, .. }: &Envelope) {
         let Some(HostProcess { node, .. }) = self.simulation.process(to) else { return };
         if request_id.run().is_some_and(|run| run != node.run()) {
+            // The answer is meant for an earlier process of this node.
             self.clients.metrics.late_answers += 1;
             return;
         }
+
         match (body, request_id) {
             (Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })), _) => {
                 let Some(task) = node.task_of(&request_id) else { return };
@@ -297,18 +367,18 @@ impl Cluster {
             (Body::Answer(Ok(Reply::Stored { .. })), RequestId::Task { .. }) => {
                 let Some(task) = node.task_of(&request_id) else { return };
                 match task.write() {
+                    // The write was recorded when its client got the answer, so a later confirmation is added here.
                     Some((key, version)) if task.is_answered() && self.simulation.keeps_confirmed(from, key) => {
                         self.checkers.acks.on_confirmed(key, version, from);
                     }
+                    // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
                     None if !task.has_confirmed(from) => self.clients.metrics.read_repairs += 1,
                     _ => {}
                 }
             }
             (Body::Answer(Ok(Reply::Stored { .. })), RequestId::Hint { id, .. }) => {
-                let Some((_, key, version)) = node.hints().kept(id).filter(|(target, ..)| *target == from) else {
-                    return;
-                };
-                if self.simulation.keeps_confirmed(from, key) {
+                let Some((target, key, version)) = node.hints().kept(id) else { return };
+                if target == from && self.simulation.keeps_confirmed(from, key) {
                     self.checkers.acks.on_confirmed(key, version, from);
                 }
             }
@@ -328,7 +398,8 @@ impl Cluster {
             }
             NodeEvent::Replanned(epoch) => self.note(TraceEvent { number: epoch.0, ..self.event_at(id, "replan") }),
             NodeEvent::Hint { target, key, operation, end } => {
-                let (what, number) = (end.map_or("kept", HintOutcome::name), operation.map_or(0, |id| id.0));
+                let what = end.map_or("kept", HintOutcome::name);
+                let number = operation.map_or(0, |id| id.0);
                 self.note(TraceEvent { what, peer: Some(target), key: Some(key), number, ..self.event_at(id, "hint") });
             }
             NodeEvent::RolledBack { witness } => {

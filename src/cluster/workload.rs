@@ -94,8 +94,10 @@ impl SimulatedClients {
 
     fn report(self, now: Time) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes]);
-        let threshold = Time(all.report("all").p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
+        let median = all.report("all").p50;
+        let threshold = Time(median.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
+
         ClientsReport {
             clients: self.options.clients,
             took: now.since(self.started),
@@ -114,11 +116,14 @@ impl Cluster {
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
         if self.nodes.is_empty() {
             return Err(Error::NoNodes);
-        } else if !(1..=MAX_CLIENTS).contains(&options.clients) {
+        }
+        if !(1..=MAX_CLIENTS).contains(&options.clients) {
             return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
-        } else if let Some(others) = &self.workload.running {
+        }
+        if let Some(others) = &self.workload.running {
             return Err(Error::ClientsRunning { clients: others.active });
         }
+
         self.workload.runs += 1;
         self.workload.running = Some(SimulatedClients {
             options,
@@ -132,6 +137,7 @@ impl Cluster {
             stale: 0,
             waiter: None,
         });
+
         for _ in 0..options.clients {
             self.queue.schedule(self.now, SimEvent::ClientTurn);
         }
@@ -156,15 +162,18 @@ impl Cluster {
     /// Makes each simulated client end after the answer that it waits for.
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
+            // Each client finds at its next turn that its time is over.
             clients.options.duration = self.simulation.now.since(clients.started);
         }
     }
 
     /// Sends one client's next request, or ends the client.
     pub(super) fn on_client_turn(&mut self) {
-        let (Some(clients), now) = (&mut self.workload.running, self.simulation.now) else { return };
+        let now = self.simulation.now;
+        let Some(clients) = &mut self.workload.running else { return };
         if now.since(clients.started) >= clients.options.duration {
             clients.active -= 1;
+            // The last client to end delivers the report.
             if let Some(mut clients) = self.workload.running.take_if(|clients| clients.active == 0) {
                 match clients.waiter.take() {
                     Some(waiter) => drop(waiter.send(clients.report(now))),
@@ -173,14 +182,19 @@ impl Cluster {
             }
             return;
         }
+
         let key = format!("client:{}", clients.rng.below(KEYS));
         let is_read = clients.rng.unit() < clients.options.reads;
+
         let mut serving = self.simulation.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !self.simulation.is_known_to_hang(*node));
-        let node = serving.get(clients.rng.below(serving.len().max(1) as u64) as usize).copied();
+        let index = clients.rng.below(serving.len().max(1) as u64) as usize;
+        // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
+        let node = serving.get(index).copied();
         let travel = node.map_or(Time(0), |node| self.simulation.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| self.simulation.label(node));
         let options = RequestOptions { level: clients.options.level, via, ttl: None };
+
         let (due, started) = if is_read {
             let due = Key::new(&key).ok().and_then(|key| self.checkers.acks.due(&key).map(|newest| (key, newest)));
             (due, self.start_get(key.as_bytes(), &options))
@@ -189,6 +203,8 @@ impl Cluster {
             let value = format!("{}.{}", clients.started.0, clients.writes_begun);
             (None, self.start_put(key.as_bytes(), value.as_bytes(), &options))
         };
+
+        // Starting the request has borrowed the whole cluster, so the clients are looked up again.
         let Some(clients) = &mut self.workload.running else { return };
         if let Ok(id) = started {
             clients.waiting.insert(id, WorkloadOp { is_read, due, travel });
@@ -200,18 +216,27 @@ impl Cluster {
 
     /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
     pub(super) fn on_workload_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, took: Time) -> bool {
-        let (Some(clients), now) = (&mut self.workload.running, self.simulation.now) else { return false };
+        let now = self.simulation.now;
+        let Some(clients) = &mut self.workload.running else { return false };
         let Some(WorkloadOp { is_read, due, travel }) = clients.waiting.remove(&id) else { return false };
-        if let (Some((key, newest)), Ok(OpReport::Read(report))) = (due, answer) {
+
+        if let Some((key, newest)) = due
+            && let Ok(OpReport::Read(report)) = answer
+        {
             // The read need not return a write that has since been deleted, or lost with its nodes.
             let is_due = self.checkers.acks.due(&key) >= Some(newest);
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
+
         let status = OpStatus::of(answer);
-        clients.stats(is_read).ended(status, (status != OpStatus::Failed).then_some(took.plus(travel)));
+        let latency = if status == OpStatus::Failed { None } else { Some(took.plus(travel)) };
+        clients.stats(is_read).ended(status, latency);
+
         // The way back of this request and the way there of the next take one round trip. Some time must pass, or the
         // clients would keep the clock from ever moving.
-        let next = now.plus(travel.max(Time(1))).max(now.since(took).plus(clients.pace()));
+        let after_travel = now.plus(travel.max(Time(1)));
+        let began = now.since(took);
+        let next = after_travel.max(began.plus(clients.pace()));
         self.queue.schedule(next, SimEvent::ClientTurn);
         true
     }

@@ -51,16 +51,20 @@ pub(crate) fn error(
         }
         Ok(Outcome::Indeterminate(votes)) => {
             let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
-            let (needed, missing) = (votes.needed.into(), missing(votes, attempt, "no answer", facts));
+            let needed: usize = votes.needed.into();
+            let missing = missing(votes, attempt, "no answer", facts);
+
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
             let (refusing, others): (Vec<(NodeId, FailureReason)>, Vec<_>) =
                 votes.missing.iter().copied().partition(|(_, reason)| is_disk(*reason));
+            // The disks are to blame only if the operation would have failed even with the answers of all others.
             if !refusing.is_empty() && votes.acks.len() + others.len() < needed {
                 let is_full = refusing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly);
                 let failed = refusing.iter().map(|(node, _)| facts.name(*node)).collect();
                 return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
             }
+
             return match attempt {
                 ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
                 ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
@@ -70,6 +74,7 @@ pub(crate) fn error(
         Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => (*need, replicas.as_slice()),
         Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
     };
+
     // Too few replicas are alive, so nothing was sent.
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
     let belief = format!("{} believes it is down", facts.name(coordinator));
