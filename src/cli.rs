@@ -60,10 +60,12 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     if let Some(query) = queries::read(matches) {
         return Ok(shell::run_query(&query, format)?);
     }
+
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
         let access = FileAccess::of_script(Some(file), cli.shared.trust);
-        cli.shared.default_to(ScriptHeader::from_file(file, &access).map_err(invalid)?);
+        let header = ScriptHeader::from_file(file, &access).map_err(invalid)?;
+        cli.shared.default_to(header);
     }
     cli.check_values().map_err(invalid)?;
     run::run(cli, format)
@@ -71,7 +73,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
 
 /// Checks that the subcommand goes with the flags that were given.
 fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
-    let (subcommand, has_commands) = (matches.subcommand_name(), matches.contains_id("commands"));
+    let subcommand = matches.subcommand_name();
+    let has_commands = matches.contains_id("commands");
+
     if matches.get_flag("interactive") && (matches.get_flag("demo") || has_commands || subcommand.is_some()) {
         Err("--interactive cannot be used with a subcommand, -c or --demo".to_owned())
     } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
@@ -92,6 +96,7 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
     let words = typed.iter().skip(1).skip_while(|word| **word != *unknown);
     let line = words.map(|word| escape::word(word.as_encoded_bytes())).collect::<Vec<_>>().join(" ");
+
     let hint = if grammar::find(&unknown).is_some() {
         format!("type it at the prompt, or: kvsim -c '{line}'")
     } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
@@ -237,6 +242,7 @@ impl Cli {
             Some(CliCommand::Client(flags)) if vnodes.is_some() && !flags.is_static => {
                 "--vnodes requires --static: otherwise the cluster sets it"
             }
+            // The prompt has a data directory by default too.
             _ if recover.is_some() && data_dir.is_none() && is_script => "--recover requires --data-dir",
             _ => return Ok(()),
         };
@@ -247,8 +253,10 @@ impl Cli {
 /// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that topic.
 fn guide_page(name: &str) -> Result<&'static str, String> {
     let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
-    let names = || guide::PAGES.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
-    guide::page(name).or_else(of_topic).ok_or_else(|| format!("expected one of {}, or a help topic", names()))
+    guide::page(name).or_else(of_topic).ok_or_else(|| {
+        let names: Vec<_> = guide::PAGES.iter().map(|(name, ..)| *name).collect();
+        format!("expected one of {}, or a help topic", names.join(", "))
+    })
 }
 
 /// Parses the argument of `kvsim man`.

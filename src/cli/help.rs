@@ -12,6 +12,7 @@ use crate::shell;
 pub(super) fn first_screen() -> String {
     let calculators = queries::specs().map(|spec| format!("  kvsim {:<13}{}\n", spec.name, spec.brief));
     let text = format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators));
+
     let width = shell::stdout_style().width;
     let lines = text.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
     lines.map(|line| line + "\n").collect()
@@ -19,20 +20,29 @@ pub(super) fn first_screen() -> String {
 
 /// Returns the help on a subcommand, or else on a command of the prompt or a term.
 pub(super) fn text(word: &str) -> Result<String, clap::Error> {
-    let mut program = command();
-    program.build();
-    match (word, HelpSubject::find(word)) {
-        ("", _) => Ok(first_screen()),
-        (_, Some(HelpSubject::Everything)) => Ok(program.render_long_help().to_string()),
-        _ if let Some(subcommand) = program.find_subcommand_mut(word) => Ok(subcommand.render_help().to_string()),
-        (_, Some(subject)) => Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n"),
-        (_, None) => {
-            let typed = escape::abbreviated(word.as_bytes());
-            let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.diagnostic();
-            let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
-            Err(clap::Error::raw(ErrorKind::InvalidValue, text))
-        }
+    if word.is_empty() {
+        return Ok(first_screen());
     }
+
+    let mut program = command();
+    // Building passes the shared flags on to the subcommands, whose help would otherwise lack them.
+    program.build();
+    let subject = HelpSubject::find(word);
+    if matches!(subject, Some(HelpSubject::Everything)) {
+        return Ok(program.render_long_help().to_string());
+    }
+    // Some words, such as `demo`, are also commands of the prompt. On the command line the subcommand wins.
+    if let Some(subcommand) = program.find_subcommand_mut(word) {
+        return Ok(subcommand.render_help().to_string());
+    }
+    if let Some(subject) = subject {
+        return Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n");
+    }
+
+    let typed = escape::abbreviated(word.as_bytes());
+    let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.diagnostic();
+    let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
+    Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }
 
 const BASICS: &str = "\

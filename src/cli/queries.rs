@@ -20,31 +20,40 @@ pub(super) fn subcommand(spec: &'static Spec) -> Command {
         let arg = Arg::new(argument.name).value_name(argument.name).required(!argument.optional);
         if spec.repeats > 0 && argument.optional { arg.num_args(1..) } else { arg }
     });
-    let flags = spec.flags.iter().map(|flag| {
-        let (first, rest) = flag.summary.split_at(1);
-        let arg = Arg::new(id(flag)).long(id(flag)).help(first.to_uppercase() + rest);
-        match flag.value {
-            Some(value) if value.kind == ArgKind::Path => arg.value_name(value.name).value_hint(ValueHint::FilePath),
-            Some(value) => arg.value_name(value.name).allow_negative_numbers(true),
-            None => arg.action(ArgAction::SetTrue),
-        }
-    });
+    let first_sentence = spec.summary.split_once(". ").map_or(spec.summary, |(first, _)| first);
+
     Command::new(spec.name)
-        .about(spec.summary.split_once(". ").map_or(spec.summary, |(first, _)| first).trim_end_matches('.'))
+        .about(first_sentence.trim_end_matches('.'))
         .long_about(spec.summary)
         .visible_aliases(spec.aliases)
         .args(arguments)
-        .args(flags)
+        .args(spec.flags.iter().map(flag_arg))
         .after_help(format!("Example: kvsim {}\nMore: kvsim guide answers", spec.example))
+}
+
+/// Converts a flag of the prompt's grammar for clap.
+fn flag_arg(flag: &Flag) -> Arg {
+    // The prompt's summaries begin in lower case, and clap's with a capital.
+    let (first, rest) = flag.summary.split_at(1);
+    let arg = Arg::new(id(flag)).long(id(flag)).help(first.to_uppercase() + rest);
+    match flag.value {
+        Some(value) if value.kind == ArgKind::Path => arg.value_name(value.name).value_hint(ValueHint::FilePath),
+        // The query checks its own values. clap would report a negative number as an unknown flag.
+        Some(value) => arg.value_name(value.name).allow_negative_numbers(true),
+        None => arg.action(ArgAction::SetTrue),
+    }
 }
 
 /// Returns the query that was typed, if the subcommand is one. A shared flag in front of the subcommand counts too.
 pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
     let (name, matches) = matches.subcommand()?;
     let spec = find(name)?;
+
     let typed = |id| {
+        // clap gives an absent switch the value `false`. A query would take any value to mean that it was given.
         let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);
-        matches.get_raw(id).filter(|_| is_typed).into_iter().flatten().map(|value| value.to_string_lossy().into_owned())
+        let values = if is_typed { matches.get_raw(id) } else { None };
+        values.into_iter().flatten().map(|value| value.to_string_lossy().into_owned())
     };
     let arguments = spec.arguments.iter().flat_map(|argument| typed(argument.name)).collect();
     let flags = spec.flags.iter().filter_map(|flag| Some((flag.name, typed(id(flag)).next()?))).collect();

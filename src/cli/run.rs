@@ -23,10 +23,13 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     let session = |input| shared.session(input, format);
     let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
+
     let Some(action) = action else {
         let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
-        return Ok(if demo { shell::demo(None, !no_pause, &options) } else { shell::run(&options) }?);
+        let status = if demo { shell::demo(None, !no_pause, &options)? } else { shell::run(&options)? };
+        return Ok(status);
     };
+
     Ok(match action {
         CliCommand::Run { file, demo: true, no_pause } => {
             shell::demo(None, !no_pause, &session(LineSource::File(file)))?
@@ -42,9 +45,12 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
         CliCommand::Simulate(flags) => {
             let config = CampaignConfig::new(&flags, shared.seed, shared.nodes, format == OutputFormat::Json);
-            match shared.save.map(|path| shell::save_seed(&config, &path)) {
-                Some(Err(error)) => print_error(&error.into(), OutputFormat::Text),
-                _ => simulate(&config)?,
+            if let Some(path) = &shared.save
+                && let Err(error) = shell::save_seed(&config, path)
+            {
+                print_error(&error.into(), OutputFormat::Text)
+            } else {
+                simulate(&config)?
             }
         }
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
@@ -59,6 +65,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             print(&script).map(done)?
         }
         CliCommand::Guide { page: Some(page) } => {
+            // A Markdown viewer hides comments, but a pager would show them.
             let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
             show_in_pager(paragraphs.collect::<String>().as_bytes(), "less", &[]).map(done)?
         }
@@ -68,9 +75,10 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         }
         CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes()).map(done)?,
         CliCommand::Man { command: name } => {
-            let (mut program, mut page) = (command(), Vec::new());
+            let mut program = command();
             program.build();
             let subject = name.and_then(|name| program.find_subcommand(name)).unwrap_or(&program);
+            let mut page = Vec::new();
             clap_mangen::Man::new(subject.clone()).render(&mut page)?;
             show_in_pager(&page, "man", &["-l", "-"]).map(done)?
         }
@@ -82,7 +90,9 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     let _ = ctrlc::set_handler(|| INTERRUPTED.store(true, Ordering::Relaxed));
     match benchmark::run(settings, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
         Ok(succeeded) => return SessionStatus::of(succeeded),
-        Err(error) if settings.format == benchmark::Format::Json => drop(io::stderr().write_all(&error.json())),
+        Err(error) if settings.format == benchmark::Format::Json => {
+            let _ = io::stderr().write_all(&error.json());
+        }
         Err(error) => eprint_line(&error.to_string()),
     }
     SessionStatus::Failed
@@ -95,12 +105,14 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
         }
         eprint_line("stopping after the running seeds finish; press Ctrl-C again to stop now");
     });
-    // The campaign reports a panic as the failure of its seed.
+    // The campaign reports a panic as the failure of its seed, so the default hook need not print it.
     std::panic::set_hook(Box::new(|_| {}));
+
     match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
         Ok(CampaignStatus::Stopped) => Ok(SessionStatus::Interrupted),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Failed),
-        status => Ok(SessionStatus::of(matches!(status?, CampaignStatus::Clean))),
+        Err(error) => Err(error),
+        Ok(status) => Ok(SessionStatus::of(matches!(status, CampaignStatus::Clean))),
     }
 }
 
@@ -109,6 +121,7 @@ pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> Sessio
     if let Some(error) = error.downcast_ref() {
         return print_usage_error(error);
     }
+
     let diagnostic = diagnose(error);
     if format == OutputFormat::Json && error.is::<ShellError>() {
         let _ = io::stderr().write_all(&json::failure(None, &diagnostic, None));
@@ -118,6 +131,7 @@ pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> Sessio
             eprint_line(&format!("hint: {hint}"));
         }
     }
+
     let contradicts_directory = error.is::<ShellError>() && diagnostic.code == Some(ErrorCode::SettingConflict);
     if contradicts_directory { SessionStatus::WrongArguments } else { SessionStatus::Failed }
 }
@@ -143,6 +157,8 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
         let _ = error.print();
         return SessionStatus::Done;
     }
+
+    // clap's text is reworded to look like every other error: a code, the problem, and a hint.
     let text = error.render().to_string();
     let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
@@ -157,17 +173,26 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
 
 /// Shows a page in `pager`. Prints it if there is no terminal, or if the pager fails.
 fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<()> {
-    let start = || process::Command::new(pager).args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
-    let Some(Ok(mut pager)) = io::stdout().is_terminal().then(start) else { return print(page) };
-    // The user may quit before the end of the page.
-    drop(pager.stdin.take().map(|mut input| input.write_all(page)));
+    if !io::stdout().is_terminal() {
+        return print(page);
+    }
+    let started = process::Command::new(pager).args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let Ok(mut pager) = started else { return print(page) };
+
+    if let Some(mut input) = pager.stdin.take() {
+        // The write fails if the user quits before the end of the page.
+        let _ = input.write_all(page);
+    }
     if pager.wait().is_ok_and(|status| status.success()) { Ok(()) } else { print(page) }
 }
 
 /// Writes to standard output. A reader that stops early, such as `head`, is no error.
 fn print(bytes: &[u8]) -> io::Result<()> {
     let written = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush());
-    written.or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        other => other,
+    }
 }
 
 /// Prints a line on standard output, with control characters escaped.

@@ -60,6 +60,7 @@ impl FileAccess {
         let Some(target) = resolve(path).filter(|target| roots.any(|root| is_visible_below(target, &root))) else {
             return Err("a script may read only visible files below its own directory and the working directory");
         };
+
         // A FIFO or a device may never end.
         let is_special = target.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
         if is_special { Err("a script may read only regular files") } else { Ok(()) }
@@ -82,6 +83,7 @@ impl FileAccess {
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
+    // One byte more than the limit tells a file that is too large from one that just fits.
     File::open(path)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_TEXT_BYTES {
         return Err(io::Error::other("is larger than 16 MiB"));
@@ -116,9 +118,13 @@ fn resolve(path: &Path) -> Option<PathBuf> {
     if path.as_os_str().len() > MAX_PATH_BYTES {
         return None;
     }
+
+    // With `.` in front, a relative path has an ancestor that exists.
     let path = Path::new(".").join(path);
     let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
     let missing = path.strip_prefix(existing).ok()?;
+
+    // `canonicalize` needs a path that exists. The missing rest can hold no link, so it is appended as it is.
     let mut target = existing.canonicalize().ok()?;
     for part in missing.components() {
         let Component::Normal(name) = part else { return None };

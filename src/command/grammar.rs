@@ -228,20 +228,28 @@ impl Spec {
             let (open, close) = if argument.optional { ("[", "]") } else { ("", "") };
             usage.push_str(&format!(" {open}{}{close}", argument.name));
         }
+
+        // The placeholder of a partition already stands for all of its words.
         let shows_all = self.arguments.iter().any(|argument| argument.kind == ArgKind::Sides);
-        usage + if self.repeats > 0 && !shows_all { " .." } else { "" }
+        if self.repeats > 0 && !shows_all {
+            usage.push_str(" ..");
+        }
+        usage
     }
 
     /// Returns the index of the argument that follows `taken` others. It is out of range if no more are allowed.
     pub fn place(&self, taken: usize) -> usize {
         let once = self.arguments.len().saturating_sub(self.repeats);
-        let round = taken.checked_sub(once).and_then(|rest| rest.checked_rem(self.repeats));
-        round.map_or(taken, |place| once + place)
+        if self.repeats == 0 || taken < once {
+            return taken;
+        }
+        once + (taken - once) % self.repeats
     }
 
     /// Returns the argument that must follow `taken` others, if any must.
     fn missing(&self, taken: usize) -> Option<&'static Argument> {
         let place = self.place(taken);
+        // Repeated arguments may end only where a new round of them would begin: `mput a 1 b` lacks a value.
         let is_round_complete = taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
         self.arguments.get(place).filter(|argument| !argument.optional && !is_round_complete)
     }

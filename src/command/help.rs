@@ -28,6 +28,7 @@ impl HelpSubject {
         let find = |word: &str| {
             grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
         };
+        // Names of several words are listed with dashes.
         find(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find))
     }
 }
@@ -79,14 +80,16 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 
 /// Returns the lines that `help` adds on live nodes: they say which commands need a simulated cluster.
 pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
-    let (prefix, width) = ("Simulated only: ", width.min(WIDTH));
+    let prefix = "Simulated only: ";
+    let width = width.min(WIDTH);
     let among = |names: Vec<&str>| flow(prefix, names.iter().filter(|name| alternative(name).is_some()), ", ", width);
     match subject {
         HelpSubject::Basics => among(BASICS.into()),
         HelpSubject::Everything => among(SPECS.iter().map(|spec| spec.name).collect()),
-        HelpSubject::Command(spec) => {
-            alternative(spec.name).map_or_else(Vec::new, |instead| fold(&format!("{prefix}{instead}"), width, 0))
-        }
+        HelpSubject::Command(spec) => match alternative(spec.name) {
+            Some(instead) => fold(&format!("{prefix}{instead}"), width, 0),
+            None => Vec::new(),
+        },
         HelpSubject::Topic(_) => Vec::new(),
     }
 }
@@ -106,6 +109,7 @@ fn everything(width: usize) -> Vec<String> {
         lines.extend(SPECS.iter().filter(|spec| spec.group == group).flat_map(|spec| listed(spec, width)));
         lines.push(String::new());
     }
+
     lines.push("Terms".to_owned());
     lines.extend(flow("  ", TOPICS.iter().filter_map(|topic| topic.names.first()), ", ", width));
     lines.push(String::new());
@@ -119,6 +123,7 @@ fn listed(spec: &Spec, width: usize) -> Vec<String> {
 
 /// Returns a command with a few words beside it, or below it if there is no room.
 fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
+    // In a narrow window, a column for the syntax would take more than half of each line.
     let indent = if width < 2 * (USAGE_WIDTH + 4) { 6 } else { USAGE_WIDTH + 4 };
     let usage = format!("  {usage}");
     if usage.len() + 2 <= indent {
@@ -130,18 +135,23 @@ fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
 
 /// Returns an empty line and the example.
 fn example(line: &str, width: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
     // A line breaks between two commands, unless one alone is too long.
-    let lines = flow(EXAMPLE, line.split("; "), "; ", width);
-    [String::new()].into_iter().chain(lines.iter().flat_map(|line| fold(line, width, EXAMPLE.len()))).collect()
+    for commands in flow(EXAMPLE, line.split("; "), "; ", width) {
+        lines.extend(fold(&commands, width, EXAMPLE.len()));
+    }
+    lines
 }
 
 /// Explains one command: usage, other names, what it does, flags, and an example that works now.
 fn explain(spec: &Spec, width: usize) -> Vec<String> {
+    // The usage breaks only after a closing bracket, so a flag stays together with its value.
     let mut lines = flow("", spec.usage().split_inclusive("] ").map(str::trim_end), " ", width);
     lines.extend(fold(spec.summary, width, 0));
     if !spec.aliases.is_empty() {
         lines.push(format!("Also: {}", spec.aliases.join(", ")));
     }
+
     if !spec.flags.is_empty() {
         lines.push(String::new());
     }
@@ -149,6 +159,7 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
     for flag in spec.flags {
         lines.extend(fold(&format!("  {:<widest$}  {}", flag.usage(), flag.summary), width, widest + 4));
     }
+
     if let Some(topic) = topics::find(spec.name) {
         lines.push(String::new());
         lines.extend(fold(&topic.text, width, 0));

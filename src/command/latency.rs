@@ -19,6 +19,7 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
             UsageError::BadLatency { typed, at: error.at, expected: error.expected }.into()
         });
     };
+
     let name = escape::abbreviated(path.as_bytes());
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
     let text = files::read_text(Path::new(path))

@@ -198,13 +198,16 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
     let name = if words.is_empty() { Word::default() } else { words.remove(0) };
     let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
     let spec = spec.ok_or_else(|| UsageError::unknown_command(&name, &words))?;
+
     if spec.name == "help" && words.len() > 1 {
         // A topic may have several words: help stale read.
         let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
         words = vec![Word { bytes: topic, quoted: true }];
     }
+
     let mut args = Args::read(spec, words, commented)?;
-    Ok(ParsedCommand { spec, command: (spec.build)(&mut args)?, files: args.files })
+    let command = (spec.build)(&mut args)?;
+    Ok(ParsedCommand { spec, command, files: args.files })
 }
 
 #[cfg(test)]

@@ -35,9 +35,14 @@ impl ScriptHeader {
     /// Returns the configuration of the script's cluster. `seed` applies unless the header names one.
     pub fn into_config(self, seed: u64) -> ClusterConfig {
         let usual = ClusterConfig::default();
-        let (nodes, seed) = (self.nodes.map_or(DEFAULT_NODES, usize::from), self.seed.unwrap_or(seed));
-        let (copies, vnodes) = (self.replicas.unwrap_or(usual.copies), self.vnodes.unwrap_or(usual.vnodes));
-        ClusterConfig { nodes, seed, copies, vnodes, latency: self.latency.unwrap_or(usual.latency), ..usual }
+        ClusterConfig {
+            nodes: self.nodes.map_or(DEFAULT_NODES, usize::from),
+            seed: self.seed.unwrap_or(seed),
+            copies: self.replicas.unwrap_or(usual.copies),
+            vnodes: self.vnodes.unwrap_or(usual.vnodes),
+            latency: self.latency.unwrap_or(usual.latency),
+            ..usual
+        }
     }
 
     /// Reads the header of the script at `path`.
@@ -45,16 +50,20 @@ impl ScriptHeader {
     /// Returns an empty header for a pipe, which can be read only once, and for an unreadable file, which fails when it
     /// runs.
     pub fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader, String> {
-        let Some(Ok(file)) = path.is_file().then(|| std::fs::File::open(path)) else {
+        if !path.is_file() {
             return Ok(ScriptHeader::default());
-        };
+        }
+        let Ok(file) = std::fs::File::open(path) else { return Ok(ScriptHeader::default()) };
+
         for line in BufReader::new(file.take(MAX_HEADER)).split(b'\n').map_while(Result::ok) {
             let line = String::from_utf8_lossy(&line);
+            // Some editors begin a file with a byte order mark.
             let line = line.trim_start_matches('\u{feff}');
-            match line.strip_prefix("# with:") {
-                Some(flags) => return ScriptHeader::read(flags, access),
-                None if line.starts_with('#') => {}
-                None => break,
+            if let Some(flags) = line.strip_prefix("# with:") {
+                return ScriptHeader::read(flags, access);
+            }
+            if !line.starts_with('#') {
+                break;
             }
         }
         Ok(ScriptHeader::default())
@@ -65,7 +74,10 @@ impl ScriptHeader {
         let mut header = ScriptHeader::default();
         let mut words = flags.split_whitespace();
         while let Some(flag) = words.next() {
-            let (name, value) = flag.split_once('=').unwrap_or_else(|| (flag, words.next().unwrap_or_default()));
+            let (name, value) = match flag.split_once('=') {
+                Some(name_and_value) => name_and_value,
+                None => (flag, words.next().unwrap_or_default()),
+            };
             let wrong = || format!("`# with:` has an invalid value: {name} {}", escape::abbreviated(value.as_bytes()));
             match name {
                 "--nodes" => header.nodes = Some(number(value, 0..=MAX_NODES as u16).ok_or_else(wrong)?),
@@ -73,6 +85,7 @@ impl ScriptHeader {
                 "--vnodes" => header.vnodes = Some(number(value, 1..=MAX_VNODES).ok_or_else(wrong)?),
                 "--seed" => header.seed = Some(number(value, 0..=u64::MAX).ok_or_else(wrong)?),
                 "--latency" => {
+                    // The header is part of the script, so it may read only the files that the script's commands may.
                     if let Some(path) = value.strip_prefix(latency::FILE) {
                         let name = escape::abbreviated(path.as_bytes());
                         let refusal = |rule| format!("`# with:` names {name}, but {rule} ({TRUST_HINT})");
@@ -81,10 +94,8 @@ impl ScriptHeader {
                     header.latency = Some(latency::read(value).map_err(|_| wrong())?);
                 }
                 _ => {
-                    return Err(format!(
-                        "`# with:` does not take {}: only {ALLOWED}",
-                        escape::abbreviated(name.as_bytes())
-                    ));
+                    let name = escape::abbreviated(name.as_bytes());
+                    return Err(format!("`# with:` does not take {name}: only {ALLOWED}"));
                 }
             }
         }

@@ -45,8 +45,13 @@ pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     if line.len() > MAX_LINE {
         return Err(UsageError::LineTooLong);
     }
-    Statements { rest: line }.try_for_each(|statement| statement.map(drop))?;
-    Ok(Statements { rest: line })
+
+    // The line is read twice. Keeping the statements of the first pass would take many times the line's size.
+    let statements = Statements { rest: line };
+    for statement in statements.clone() {
+        statement?;
+    }
+    Ok(statements)
 }
 
 /// Returns true if `line` ends inside quotes, so that a prompt should read another line.
@@ -64,27 +69,38 @@ impl Iterator for Statements<'_> {
     type Item = Result<Statement, UsageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.statement().inspect_err(|_| self.rest = &[]).transpose()
+        let statement = self.statement();
+        if statement.is_err() {
+            self.rest = &[];
+        }
+        statement.transpose()
     }
 }
 
 impl<'a> Statements<'a> {
     /// Reads the next statement that has words.
     fn statement(&mut self) -> Result<Option<Statement>, UsageError> {
-        let (mut words, mut commented) = (Vec::new(), false);
+        let mut words = Vec::new();
+        let mut commented = false;
         while let Some(&byte) = self.rest.first() {
-            match byte {
-                b';' | b'\n' if !words.is_empty() => break,
-                b'#' => {
-                    commented = !words.is_empty();
-                    self.take_until(|rest| rest.starts_with(b"\n"));
-                }
-                _ if let length @ 1.. = separator_length(self.rest) => self.rest = &self.rest[length..],
-                _ if words.len() == MAX_WORDS => return Err(UsageError::TooManyWords),
-                _ => {
-                    let word = self.word()?;
-                    let is_prompt = words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
-                    words.extend((!is_prompt).then_some(word));
+            // Before the first word, these two are skipped like spaces, so no statement is empty.
+            if matches!(byte, b';' | b'\n') && !words.is_empty() {
+                break;
+            }
+
+            let separator = separator_length(self.rest);
+            if separator > 0 {
+                self.rest = &self.rest[separator..];
+            } else if byte == b'#' {
+                commented = !words.is_empty();
+                self.take_until(|rest| rest.starts_with(b"\n"));
+            } else if words.len() == MAX_WORDS {
+                return Err(UsageError::TooManyWords);
+            } else {
+                let word = self.word()?;
+                let is_prompt = words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
+                if !is_prompt {
+                    words.push(word);
                 }
             }
         }
@@ -95,10 +111,12 @@ impl<'a> Statements<'a> {
         let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
         let mut bytes = self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
         let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
+
         let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
         let (text, rest) = if *quote == b'"' {
             let (text, rest) = escape::unquote(*quote, inner).ok_or_else(unclosed)?;
-            check_escapes(&inner[..inner.len() - rest.len() - 1])?;
+            let closing_quote = inner.len() - rest.len() - 1;
+            check_escapes(&inner[..closing_quote])?;
             (text, rest)
         } else {
             let end = inner.iter().position(|byte| byte == quote).ok_or_else(unclosed)?;
@@ -107,12 +125,13 @@ impl<'a> Statements<'a> {
         if !ends_word(rest) {
             return Err(UsageError::TextAfterQuote { quote: char::from(*quote) });
         }
+
         bytes.extend(text);
         self.rest = rest;
         Ok(Word { bytes, quoted: true })
     }
 
-    /// Takes the bytes before the first position whose rest `is_end`.
+    /// Takes bytes until `is_end` is true for the remaining ones, or none remain.
     fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
         let end = (0..self.rest.len()).find(|at| is_end(&self.rest[*at..])).unwrap_or(self.rest.len());
         self.rest.split_off(..end).unwrap_or_default()

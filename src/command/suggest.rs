@@ -38,10 +38,12 @@ const SYNONYMS: &[(&str, &[&str])] = &[
 
 /// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.
 pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let (typed, length) = (typed.to_lowercase(), typed.chars().count());
+    let length = typed.chars().count();
     if length > MAX_COMPARED {
         return None;
     }
+
+    let typed = typed.to_lowercase();
     let distance = |word: &str| strsim::osa_distance(&typed, word) as f64 / word.chars().count().max(length) as f64;
     let near = candidates.into_iter().map(|word| (word, distance(word))).filter(|(_, distance)| *distance <= 0.4);
     near.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(word, _)| word)

@@ -37,7 +37,8 @@ pub static TOPICS: LazyLock<Vec<Topic>> =
 /// Reads a section of the glossary: names, text, example and page, a paragraph each.
 fn read(section: &'static str) -> Option<Topic> {
     let [names, text, example, more] = section.split("\n\n").collect::<Vec<_>>()[..] else { return None };
-    let (example, page) = (example.trim_matches('`'), more.rsplit(' ').next()?.trim_matches(['`', '\n']));
+    let example = example.trim_matches('`');
+    let page = more.rsplit(' ').next()?.trim_matches(['`', '\n']);
     Some(Topic { names: names.split(", ").collect(), page, text: text.replace('\n', " "), example })
 }
 

@@ -60,7 +60,8 @@ pub fn size(text: &str) -> Option<u64> {
 pub fn mix(text: &str) -> Option<f64> {
     let (first, second) = text.split_once('/')?;
     let part = |text| u32::try_from(whole_number(text)?).ok().map(f64::from);
-    let (first, both) = (part(first)?, part(first)? + part(second)?);
+    let first = part(first)?;
+    let both = first + part(second)?;
     (both > 0.0).then(|| first / both)
 }
 
@@ -68,6 +69,7 @@ pub fn mix(text: &str) -> Option<f64> {
 pub fn whole_number(text: &str) -> Option<u64> {
     let mut groups = text.split(',');
     let first = groups.next()?;
+    // `parse` would accept a plus sign.
     if first.is_empty() || first.starts_with('+') || groups.any(|group| group.len() != 3) {
         return None;
     }
@@ -93,7 +95,8 @@ pub fn factor(text: &str) -> Option<f64> {
 /// Parses `+400ms`, `-2s` or `0s` as microseconds, up to [`MAX_OFFSET`].
 pub fn offset(text: &str) -> Option<i64> {
     let span = duration(text.strip_prefix(['+', '-']).unwrap_or(text)).filter(|span| *span <= MAX_OFFSET)?;
-    i64::try_from(span.0).ok().map(|us| if text.starts_with('-') { -us } else { us })
+    let us = i64::try_from(span.0).ok()?;
+    Some(if text.starts_with('-') { -us } else { us })
 }
 
 /// Parses the sides of a partition: `a,b`, `a,b | c`, or `a -> b`. The flag is true for the last form, a one-way partition.
@@ -102,6 +105,7 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     let sides = text.split(if is_one_way { "->" } else { "|" });
     let names = |side: &str| -> Vec<String> { side.split(',').map(|name| name.trim().to_owned()).collect() };
     let sides: Vec<Vec<String>> = sides.map(names).collect();
+
     let is_name = |name: &String| !name.is_empty() && !name.contains(char::is_whitespace);
     let is_whole = sides.iter().flatten().all(is_name) && (sides.len() == 2 || !is_one_way);
     is_whole.then_some((sides, is_one_way))
@@ -109,8 +113,11 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
 
 /// Parses a number without a sign or an exponent.
 pub fn decimal(text: &str) -> Option<f64> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    text.parse().ok().filter(|_| is_plain)
+    // `parse` would also accept a sign, an exponent, `inf` and `NaN`.
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return None;
+    }
+    text.parse().ok()
 }
 
 fn number_and_unit(text: &str) -> (&str, &str) {
@@ -125,9 +132,14 @@ fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     if !is_number(whole) || !is_number(fraction) {
         return None;
     }
+
+    // The fraction is multiplied first and divided afterwards, so nothing is rounded.
     let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
     let parts = fraction.parse::<u128>().ok()? * u128::from(factor);
-    let rest = if parts.is_multiple_of(scale) { u64::try_from(parts / scale).ok()? } else { return None };
+    if !parts.is_multiple_of(scale) {
+        return None;
+    }
+    let rest = u64::try_from(parts / scale).ok()?;
     whole.parse::<u64>().ok()?.checked_mul(factor)?.checked_add(rest)
 }
 

@@ -25,7 +25,8 @@ impl Args {
     /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
     pub(in crate::command) fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
         let mut args = Args { spec, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
-        let (mut words, mut flags_may_follow) = (words.into_iter(), true);
+        let mut words = words.into_iter();
+        let mut flags_may_follow = true;
         while let Some(Word { bytes, quoted }) = words.next() {
             let may_be_flag = flags_may_follow && !quoted && bytes.starts_with(b"-");
             if may_be_flag && bytes == b"--" {
@@ -34,13 +35,17 @@ impl Args {
                 let inline = bytes.splitn(2, |byte| *byte == b'=').nth(1);
                 args.add_flag(flag, inline, &mut words)?;
             } else {
-                let next = spec.arguments.get(spec.place(args.arguments.len())).ok_or_else(|| args.extra(&bytes))?;
+                let place = spec.place(args.arguments.len());
+                let Some(next) = spec.arguments.get(place) else { return Err(args.extra(&bytes)) };
                 let argument = args.check(bytes, next.kind)?;
                 args.arguments.push_back(argument);
             }
         }
-        let missing = spec.missing(args.arguments.len());
-        missing.map_or(Ok(args), |missing| Err(UsageError::MissingArgument { spec, name: missing.name, commented }))
+
+        if let Some(missing) = spec.missing(args.arguments.len()) {
+            return Err(UsageError::MissingArgument { spec, name: missing.name, commented });
+        }
+        Ok(args)
     }
 
     /// Returns the flag that `word` names. Two dashes always begin a flag; one dash may begin a value (`put a -5`).
@@ -52,6 +57,8 @@ impl Args {
         if flag.is_some() || !is_long {
             return Ok(flag);
         }
+
+        // These words mean `--consistency`, but are spelled too differently for the edit distance to find it.
         let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
         let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
         Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::abbreviated(word), nearest })
@@ -64,7 +71,8 @@ impl Args {
             None => Vec::new(),
             Some(value) => {
                 let bytes = inline.map(<[u8]>::to_vec).or_else(|| rest.next().map(|word| word.bytes));
-                self.check(bytes.ok_or_else(|| self.bad_flag(flag.name, "needs a value"))?, value.kind)?
+                let Some(bytes) = bytes else { return Err(self.bad_flag(flag.name, "needs a value")) };
+                self.check(bytes, value.kind)?
             }
         };
         if self.has(flag.name) {
@@ -137,8 +145,11 @@ impl Args {
 
     /// Returns `--consistency`, `--via` and `--ttl`.
     pub(super) fn request(&self) -> RequestOptions {
-        let (level, ttl) = (self.flag("--consistency", level), self.flag("--ttl", units::duration));
-        RequestOptions { level, via: self.flag_text("--via"), ttl }
+        RequestOptions {
+            level: self.flag("--consistency", level),
+            via: self.flag_text("--via"),
+            ttl: self.flag("--ttl", units::duration),
+        }
     }
 
     /// Takes all arguments and flags as a [`Query`].

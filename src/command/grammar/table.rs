@@ -92,7 +92,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.")
         .example("removenode node3")
         .build(|args| {
-            let (ids, force) = (args.texts(), args.has("--force"));
+            let ids = args.texts();
+            let force = args.has("--force");
             if ids.len() > 1 && !force {
                 let problem = "is required to remove several nodes at once, which must all be down";
                 return Err(args.bad_flag("--force", problem));
@@ -128,7 +129,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Draws a bar for each node, with the copies of keys that it holds. With a node, lists its keys. With a key, shows what each replica holds; unlike get, this repairs nothing.")
         .example("put apple red; show apple")
         .build(|args| {
-            let (is_key, verbose) = (args.has("--key"), args.has(VERBOSE.name));
+            let is_key = args.has("--key");
+            let verbose = args.has(VERBOSE.name);
             match args.optional_bytes() {
                 Some(name) => Ok(Command::ShowNamed { name, is_key, verbose }),
                 None if is_key => Err(args.missing("KEY")),
@@ -148,7 +150,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you used last.")
         .example("ring apple")
         .build(|args| {
-            let (tokens, verbose) = (args.has("--tokens"), args.has(VERBOSE.name));
+            let tokens = args.has("--tokens");
+            let verbose = args.has(VERBOSE.name);
             Ok(Command::Ring { key: args.optional_bytes(), tokens, verbose })
         }),
     command(Look, "status", "list the nodes as Cassandra's nodetool does", &[])
@@ -175,7 +178,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows the latest events (20 by default).")
         .example("advance 1s; events --kind elect")
         .build(|args| {
-            let (node, kind) = (args.flag_text("--node"), args.flag_text("--kind"));
+            let node = args.flag_text("--node");
+            let kind = args.flag_text("--kind");
             Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
         }),
     command(Look, "check", "check that no invariant is violated", &[])
@@ -194,7 +198,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Kills a node's process. Its log stays.")
         .example("kill node2")
         .build(|args| {
-            let (id, power_loss) = (args.text()?, args.has("--power-loss"));
+            let id = args.text()?;
+            let power_loss = args.has("--power-loss");
             Ok(match args.flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name)) {
                 Some(at) => Command::Fault(FaultCommand::KillAt { id, at, power_loss }),
                 None => Command::Kill { id, power_loss },
@@ -217,6 +222,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Drops all messages between the sides. With one side, the rest of the cluster is the other. A -> B drops only the messages from A to B. Nodes on no side can talk to both. Several partitions can be active at once.")
         .example("partition node1,node2 | node3")
         .build(|args| {
+            // Spaces may stand around `,` and `|`, so the words are joined before they are parsed.
             let typed = args.texts().join(" ").into_bytes();
             let (sides, is_one_way) =
                 units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
@@ -254,6 +260,7 @@ pub static SPECS: &[Spec] = &[
         .example("disk node1 slow")
         .build(|args| {
             let id = args.text()?;
+            // The word is valid, so the only one that names no fault is `ok`.
             let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),
@@ -348,7 +355,8 @@ pub static SPECS: &[Spec] = &[
         .summary("Starts N simulated clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests per virtual second.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(|args| {
-            let (clients, level) = (args.value(count)?, args.request().level);
+            let clients = args.value(count)?;
+            let level = args.request().level;
             let reads = args.flag("--mix", units::mix).unwrap_or(0.5);
             let duration = args.flag("--for", units::duration).unwrap_or(crate::types::Time::SECOND);
             Ok(Command::Clients(ClientsOptions { clients, reads, level, duration }))
@@ -362,7 +370,8 @@ pub static SPECS: &[Spec] = &[
         .example("consistency --read one --write quorum")
         .build(|args| {
             let both = args.optional(level);
-            let [read, write] = ["--read", "--write"].map(|flag| args.flag(flag, level).or(both));
+            let read = args.flag("--read", level).or(both);
+            let write = args.flag("--write", level).or(both);
             Ok(Command::Consistency { read, write })
         }),
     command(Session, "timing", "time each command", &[required("on|off", ArgKind::Switch)])
@@ -410,7 +419,9 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
     if args.spec.flags.iter().any(|flag| flag.name != WEIGHT.name && args.has(flag.name)) {
         return args.query();
     }
-    let (is_addnode, ids) = (args.text()? == "addnode", args.texts());
+
+    let is_addnode = args.text()? == "addnode";
+    let ids = args.texts();
     match &ids[..] {
         [] => Err(args.missing("ID")),
         [id] if is_addnode => Ok(Command::PlanAddNode { id: id.clone(), weight: args.weight() }),
@@ -421,7 +432,9 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
 }
 
 fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
-    let (is_put, key, options) = (args.text()? == "put", args.bytes()?, args.request());
+    let is_put = args.text()? == "put";
+    let key = args.bytes()?;
+    let options = args.request();
     let verbose = args.has(VERBOSE.name);
     match args.optional_bytes() {
         Some(value) if is_put => Ok(Command::ExplainPut { key, value, options, verbose }),

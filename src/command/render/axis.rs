@@ -27,12 +27,18 @@ impl PlotLayout {
         let is_shown = |(x, y): &&(f64, f64)| can_show(x_scale, *x) && can_show(y_scale, *y);
         let mut marks: Vec<_> = marks.iter().filter(|(x, _)| can_show(x_scale, *x)).collect();
         marks.sort_by(|a, b| a.0.total_cmp(&b.0));
+
         let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
         let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
         xs.extend(marks.iter().map(|(x, _)| *x));
-        ys.extend(can_show(y_scale, 0.0).then_some(0.0));
-        let (x, y) = (Axis::new(x_scale, &xs, x_steps).trimmed(&xs), Axis::new(y_scale, &ys, Y_STEPS));
+        if can_show(y_scale, 0.0) {
+            ys.push(0.0);
+        }
+        let x = Axis::new(x_scale, &xs, x_steps).trimmed(&xs);
+        let y = Axis::new(y_scale, &ys, Y_STEPS);
+
         let curves = curves.iter().map(|(name, points)| {
+            // A logarithmic axis cannot show zero. The legend says why such a curve is missing.
             let is_zero = is_log(y_scale) && !points.is_empty() && points.iter().all(|(_, y)| *y == 0.0);
             let places = points.iter().filter(is_shown).map(|point| (x.place(point.0), y.place(point.1)));
             (if is_zero { format!("{name} (always 0)") } else { name.clone() }, places.collect())
@@ -66,6 +72,7 @@ impl Axis {
         let ticks = if is_log(scale) {
             log_ticks(extent(values), max_steps)
         } else {
+            // Whole numbers get no ticks between them.
             let is_count = scale == Scale::Linear && values.iter().all(|value| value.fract() == 0.0);
             linear_ticks(extent(values), max_steps, if is_count { 1.0 } else { 0.0 })
         };
@@ -85,8 +92,9 @@ impl Axis {
 
     fn place(&self, value: f64) -> f64 {
         let scaled = |value| if is_log(self.scale) { libm::log10(value) } else { value };
-        let [low, high, value] = [self.ends.0, self.ends.1, value].map(scaled);
-        ((value - low) / (high - low)).clamp(0.0, 1.0)
+        let low = scaled(self.ends.0);
+        let high = scaled(self.ends.1);
+        ((scaled(value) - low) / (high - low)).clamp(0.0, 1.0)
     }
 
     fn labels(&self) -> Vec<(f64, String)> {
@@ -102,29 +110,41 @@ impl Axis {
 
 /// Returns multiples of a step, which is 1, 2 or 5 times a power of ten.
 fn linear_ticks((low, high): (f64, f64), max_steps: i32, min_step: f64) -> Vec<f64> {
-    let (low, high) = match low.abs().max(high.abs()) {
-        size if size < MAX_VALUE.recip() => (0.0, 1.0),
-        size if high - low < size * 1e-8 => (low.min(0.0), high.max(0.0)),
-        _ => (low, high),
+    // An axis needs a length. Values that are all zero get 0 to 1, and values that are all equal get zero as one end.
+    let size = low.abs().max(high.abs());
+    let (low, high) = if size < MAX_VALUE.recip() {
+        (0.0, 1.0)
+    } else if high - low < size * 1e-8 {
+        (low.min(0.0), high.max(0.0))
+    } else {
+        (low, high)
     };
+
     let power = libm::exp10(libm::log10((high - low) / f64::from(max_steps)).floor()).max(min_step);
-    let ticks = [1.0, 2.0, 5.0, 10.0, 20.0].into_iter().find_map(|factor| {
-        let step = factor * power;
-        let (first, last) = ((low / step + SLACK).floor() as i64, (high / step - SLACK).ceil() as i64);
-        (last - first <= max_steps.into()).then(|| (first..=last).map(|nth| nth as f64 * step).collect())
-    });
-    ticks.unwrap_or_else(|| vec![low, high])
+    // Rounding both ends outwards adds steps, so even ten times the power may be too small.
+    for factor in [1.0, 2.0, 5.0, 10.0, 20.0] {
+        let step: f64 = factor * power;
+        let first = (low / step + SLACK).floor() as i64;
+        let last = (high / step - SLACK).ceil() as i64;
+        if last - first <= i64::from(max_steps) {
+            return (first..=last).map(|nth| nth as f64 * step).collect();
+        }
+    }
+    vec![low, high]
 }
 
 /// Returns powers of ten, and 2 and 5 times each if there is room.
 fn log_ticks((low, high): (f64, f64), max_steps: i32) -> Vec<f64> {
     let top = (libm::log10(high) - SLACK).ceil() as i32;
+    // The axis spans at least one decade, even if all values are equal.
     let bottom = ((libm::log10(low) + SLACK).floor() as i32).min(top - 1);
     let power = |exponent: i32| libm::exp10(exponent.into());
     if 3 * (top - bottom) <= max_steps {
         let decade = |exponent| [1.0, 2.0, 5.0].map(|factor| factor * power(exponent));
         return (bottom..top).flat_map(decade).chain([power(top)]).collect();
     }
+
+    // Both divisions round up: the ticks must cover all decades in at most `max_steps` steps.
     let stride = (top - bottom - 1) / max_steps + 1;
     let steps = (top - bottom - 1) / stride + 1;
     // The end that is nearer to 1 stays: chances end at 100 %, and counts begin at 1.

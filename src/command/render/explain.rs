@@ -7,7 +7,9 @@ use crate::types::Time;
 
 /// Explains a put of the value `put`, or a get.
 pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, trace: &Explanation, verbose: bool) {
-    let (Explanation { placement, coordinator, messages, .. }, replicas) = (trace, &trace.placement.replicas);
+    let Explanation { placement, coordinator, messages, .. } = trace;
+    let replicas = &placement.replicas;
+
     match put {
         Some(value) => out.lead(&format!("PUT {} = {}", escape::word(key), escape::abbreviated(value))),
         None => out.lead(&format!("GET {}", escape::word(key))),
@@ -16,13 +18,17 @@ pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, tr
         out.line(&ring::hash_line(placement));
     }
     out.line(&format!("replicas {}; coordinator {coordinator}", replicas.join(" ")));
+
     out.line("");
     diagram(out, &participants(trace), messages, trace.started, out.style.width);
     out.line("");
+
     for node in &trace.taken_for_dead {
         out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
     }
     outcome(out, trace, verbose);
+
+    // The replicas that are believed to be down have been named above.
     let mut not_asked = replicas.clone();
     not_asked.retain(|node| messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node));
     if !not_asked.is_empty() {
@@ -37,23 +43,28 @@ pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, tr
 ///
 /// Falls back to lines of text if the diagram is wider than `width`. Times count from `started`.
 pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage], started: Time, width: usize) {
-    let column = (nodes.iter().map(|node| node.chars().count()).max().unwrap_or(0) + 2).clamp(8, 14);
+    let longest_name = nodes.iter().map(|node| node.chars().count()).max().unwrap_or(0);
+    let column = (longest_name + 2).clamp(8, 14);
     let fits = TIME_WIDTH + nodes.len() * column + NOTE_WIDTH <= width;
     if fits {
+        // A long name is cut one short of its column, so that two long names do not touch.
         let names = nodes.iter().map(|node| format!("{node:^column$.*}", column - 1));
         out.row(format!("{:TIME_WIDTH$}{}", "", String::from_iter(names)).trim_end());
     }
+
     let ordered = TracedMessage::in_order(messages);
     for (nth, (at, message)) in ordered.iter().enumerate() {
         // A message that is lost again and again gets one row, which counts the retries.
         if ordered[..nth].iter().any(|(_, earlier)| is_same_loss(earlier, message)) {
             continue;
         }
-        let (time, mut note) = (timespan(at.since(started)), note(message, started));
+        let mut note = note(message, started);
         let retries = || ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later));
         if let Some((last, _)) = retries().next_back() {
             note += &format!(", and {} more times until {}", retries().count(), timespan(last.since(started)));
         }
+
+        let time = timespan(at.since(started));
         if fits {
             out.row(&format!("{time:>9}  {}  {note}", arrow(nodes, message, column)));
         } else if message.from == message.to {
@@ -87,20 +98,25 @@ pub fn participants(trace: &Explanation) -> Vec<&str> {
 /// Returns one row of the lifelines, with the message's arrow across them.
 fn arrow(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
     let center = |node: &str| nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2;
-    let (from, to) = (center(&message.from), center(&message.to));
+    let from = center(&message.from);
+    let to = center(&message.to);
+    // The head stands just before the receiver's lifeline, which stays visible.
     let (tail, head, head_at) = if from < to { ('├', '►', to - 1) } else { ('┤', '◄', to + 1) };
+    let head = if matches!(message.end, MessageEnd::Lost(_)) { 'x' } else { head };
+    let shaft = if message.end == MessageEnd::InFlight { '╌' } else { '─' };
+
     let cell = |at: usize| {
-        let (is_lifeline, is_crossed) = (at % column == column / 2, from.min(to) < at && at < from.max(to));
-        match message.end {
-            _ if at == from && at == to => '●',
-            _ if at == from => tail,
-            _ if is_lifeline && is_crossed => '┼',
-            _ if is_lifeline => '│',
-            _ if !is_crossed => ' ',
-            MessageEnd::Lost(_) if at == head_at => 'x',
-            _ if at == head_at => head,
-            MessageEnd::InFlight => '╌',
-            _ => '─',
+        let is_lifeline = at % column == column / 2;
+        let is_crossed = from.min(to) < at && at < from.max(to);
+        if at == from {
+            return if from == to { '●' } else { tail };
+        }
+        match (is_lifeline, is_crossed) {
+            (true, true) => '┼',
+            (true, false) => '│',
+            (false, true) if at == head_at => head,
+            (false, true) => shaft,
+            (false, false) => ' ',
         }
     };
     (0..nodes.len() * column).map(cell).collect()
@@ -122,9 +138,11 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
         |acks: &[String], all, needed| format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len());
     match &trace.answer {
         Ok(OpReport::Written(write)) => {
-            let (all, have) = (write.replicas.len(), if write.acks.len() == 1 { "has" } else { "have" });
+            let all = write.replicas.len();
+            let have = if write.acks.len() == 1 { "has" } else { "have" };
             out.line(&format!("acknowledged after {took}: {} {have} it", quorum(&write.acks, all, write.needed)));
             overlap(out, write.needed, trace.levels.read.need(all), all);
+
             for node in &trace.hinted {
                 out.line(&format!("{} keeps a hint, and delivers the write when {node} is back", trace.coordinator));
             }
@@ -140,13 +158,14 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
             out.line(&format!("answered after {took}: {} replied", quorum(&read.acks, all, read.needed)));
             overlap(out, trace.levels.write.need(all), read.needed, all);
             metrics::read_anomalies(out, read);
+
             let value = read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
             out.line(&match (read.version, node_with_version(trace)) {
                 (Some(version), _) if verbose => {
                     format!("the answer with the newest timestamp: {value}, version {version}")
                 }
                 (Some(_), _) => format!("the answer with the newest timestamp: {value}"),
-                (_, Some(node)) => {
+                (None, Some(node)) => {
                     format!("(nil): {node} has a value, but another replica knows that it was deleted")
                 }
                 (None, None) => "none of them has the key: (nil)".to_owned(),
@@ -171,9 +190,12 @@ fn node_with_version(trace: &Explanation) -> Option<&str> {
 
 /// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a single replica.
 fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
-    if n > 1 && w + r > n {
+    if n <= 1 {
+        return;
+    }
+    if w + r > n {
         out.dim(&format!("write {w} + read {r} > {n} replicas: they overlap, and the newest timestamp wins"));
-    } else if n > 1 {
+    } else {
         out.dim(&format!("write {w} + read {r} <= {n} replicas: a read can miss the write and be stale"));
     }
 }

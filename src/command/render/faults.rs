@@ -6,7 +6,8 @@ use crate::types::Time;
 
 /// Shows a fault that was injected, changed or ended.
 pub(super) fn faulted(out: &mut TextWriter, report: &FaultReport) {
-    out.lead(&if report.is_on { effect(&report.fault) } else { ended(report) });
+    let headline = if report.is_on { effect(&report.fault) } else { ended(report) };
+    out.lead(&headline);
     if !report.bystanders.is_empty() {
         out.dim(&format!("{} can talk to all sides", report.bystanders.join(", ")));
     }
@@ -16,16 +17,23 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     if report.ended.is_empty() {
         out.lead("there is no such fault to heal");
     }
-    report.ended.iter().for_each(|fault| out.line(&format!("ended: {fault}")));
+    for fault in &report.ended {
+        out.line(&format!("ended: {fault}"));
+    }
     metrics::lost_writes(out, &report.lost);
 }
 
 fn effect(fault: &Fault) -> String {
     match fault {
-        Fault::Partition { sides, is_one_way } => match &Vec::from_iter(sides.iter().map(|side| side.join(",")))[..] {
-            [from, to] if *is_one_way => format!("messages from {from} to {to} are lost; the other direction works"),
-            sides => format!("the network is cut between {}", sides.join(" and ")),
-        },
+        Fault::Partition { sides, is_one_way } => {
+            let sides: Vec<String> = sides.iter().map(|side| side.join(",")).collect();
+            match &sides[..] {
+                [from, to] if *is_one_way => {
+                    format!("messages from {from} to {to} are lost; the other direction works")
+                }
+                _ => format!("the network is cut between {}", sides.join(" and ")),
+            }
+        }
         Fault::Drop { percent } => format!("{percent} % of the messages between nodes are lost"),
         Fault::Duplicate { percent } => format!("{percent} % of the messages between nodes arrive twice"),
         Fault::Latency(latency) => format!("messages take {latency} (ms)"),

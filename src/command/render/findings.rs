@@ -14,6 +14,7 @@ use crate::command::findings::{Figure, FigureTable, Findings};
 pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     let width = out.style.width;
     out.lead(&findings.headline);
+
     for table in &findings.tables {
         for (nth, part) in parts(&Column::all(table), table.key_columns, width).iter().enumerate() {
             out.row("");
@@ -30,7 +31,10 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     if !findings.remarks.is_empty() {
         out.row("");
     }
-    findings.remarks.iter().for_each(|remark| out.dim(remark));
+    for remark in &findings.remarks {
+        out.dim(remark);
+    }
+
     // The first line has scrolled off the screen by now.
     if out.style.terminal && out.lines() >= SCREEN_HEIGHT {
         out.row("");
@@ -63,7 +67,9 @@ pub struct Column {
 impl Column {
     /// Returns the columns that have a heading.
     pub fn all(table: &FigureTable) -> Vec<Column> {
-        let shown = table.rows.iter().take(1).flatten().enumerate().filter(|(_, cell)| !cell.heading.is_empty());
+        // All rows have the same columns, so the first row supplies the headings.
+        let Some(first_row) = table.rows.first() else { return Vec::new() };
+        let shown = first_row.iter().enumerate().filter(|(_, cell)| !cell.heading.is_empty());
         let column = |(nth, first): (usize, &Figure)| {
             let cells = || table.rows.iter().map(|row| row.get(nth));
             Column {
@@ -77,7 +83,8 @@ impl Column {
 
     /// Returns the width if words wrap at `limit`. A heading and a single word never wrap.
     fn width(&self, limit: usize) -> usize {
-        widest((0..self.cells.len()).flat_map(|row| self.lines(row, limit))).max(widest(self.heading.lines()))
+        let lines = (0..self.cells.len()).flat_map(|row| self.lines(row, limit));
+        widest(lines).max(widest(self.heading.lines()))
     }
 
     fn lines(&self, row: usize, limit: usize) -> Vec<String> {
@@ -88,6 +95,7 @@ impl Column {
 
 /// Cuts a table into parts that fit `width`. Each has the key columns and at least one other.
 fn parts(columns: &[Column], key_columns: usize, width: usize) -> Vec<Vec<&Column>> {
+    // At least one column must be no key, or there would be no part at all.
     let (keys, others) = columns.split_at(key_columns.min(columns.len().saturating_sub(1)));
     let mut parts: Vec<Vec<&Column>> = Vec::new();
     for column in others {
@@ -106,8 +114,10 @@ fn table_width(columns: &[&Column], limit: usize) -> usize {
 }
 
 fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
+    // Words wrap as late as the window allows.
     let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
     let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
+
     let mut draw_row = |style: Style, cells: Vec<Vec<String>>| {
         for line in 0..cells.iter().map(Vec::len).max().unwrap_or(0) {
             let padded = cells.iter().zip(columns).zip(&widths).map(|((lines, column), width)| {
@@ -117,12 +127,14 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
             out.spans([(style, padded.collect::<Vec<_>>().join(GAP).trim_end().to_owned())]);
         }
     };
+
     // All headings end on the same line.
     let height = columns.iter().map(|column| column.heading.lines().count()).max().unwrap_or(0);
     let headings = columns.iter().map(|Column { heading, .. }| {
         std::iter::repeat_n("", height - heading.lines().count()).chain(heading.lines()).map(str::to_owned).collect()
     });
     draw_row(Style::new().dimmed(), headings.collect());
+
     for row in 0..columns.first().map_or(0, |column| column.cells.len()) {
         draw_row(Style::new(), columns.iter().map(|column| column.lines(row, limit)).collect());
     }

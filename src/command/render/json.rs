@@ -217,6 +217,7 @@ fn explained(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Value {
         "coordinator": trace.coordinator, "messages": list(&trace.messages, |message| traced(message, trace)),
         "taken_for_dead": trace.taken_for_dead, "hinted": trace.hinted,
     });
+
     let outcome = match &trace.answer {
         Ok(OpReport::Written(WriteReport { acks, needed, version, .. })) => {
             let quorum = json!({ "acks": acks, "needed": needed, "version": version.to_string() });
@@ -229,6 +230,7 @@ fn explained(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Value {
         }
         Err(error) => cluster_error(error),
     };
+
     let took = json!({ "virtual_us": trace.took });
     merge([bytes("key", key), operation, location(&trace.placement), route, outcome, took])
 }
@@ -253,7 +255,8 @@ fn write_summary(write: &WriteSummary) -> Value {
 }
 
 fn lost_write(LostWrite { key, lost, winner, before, ahead }: &LostWrite) -> Value {
-    let (lost, winner) = (write_summary(lost), write_summary(winner));
+    let lost = write_summary(lost);
+    let winner = write_summary(winner);
     merge([bytes("key", key), json!({ "lost": lost, "winner": winner, "before_us": before, "ahead_us": ahead })])
 }
 
@@ -285,9 +288,10 @@ fn removal(report: &RingChangeReport) -> Value {
 
 fn ring_plan(plan: &RingPlan) -> Value {
     let balance = |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
-    // The object is empty if nothing would move.
-    let traffic = |node: Option<PlannedTraffic>| {
-        merge(node.map(|node| json!({ "id": node.id, "keys": node.keys, "bytes": node.bytes })))
+    let traffic = |node: Option<PlannedTraffic>| match node {
+        Some(node) => json!({ "id": node.id, "keys": node.keys, "bytes": node.bytes }),
+        // Nothing would move.
+        None => json!({}),
     };
     let effects = json!({
         "members": plan.members, "bytes": plan.bytes(),

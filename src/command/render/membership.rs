@@ -18,6 +18,7 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
         out.line("nodes cannot join or leave now; reads and writes need no leader");
         out.line(remedy);
     }
+
     let voters = report.voters.iter().map(|voter| match voter.state {
         "up" => voter.id.clone(),
         state => format!("{} ({state})", voter.id),
@@ -26,9 +27,13 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     for node in &report.lost_votes {
         out.line(&format!("{node} has lost its vote with part of its log, and waits to be restored"));
     }
-    if report.leader.is_some() && report.others.is_empty() {
+
+    if report.leader.is_none() {
+        return;
+    }
+    if report.others.is_empty() {
         out.line("all running nodes know the leader");
-    } else if report.leader.is_some() {
+    } else {
         out.line(&format!("known to {}", names(&report.known_to)));
         out.line(&Vec::from_iter(report.others.iter().map(leader_view)).join("; "));
     }
@@ -43,19 +48,23 @@ fn leader_view(LeaderView { node, leader, term }: &LeaderView) -> String {
 }
 
 pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
-    if let (Some(_), Some(observer)) = (&report.seen_by, report.leaders.first()) {
+    if report.seen_by.is_some()
+        && let Some(observer) = report.leaders.first()
+    {
         out.line(&leader_view(observer));
-        return out.table(["member", "state", "phi", "incarnation", "epoch"], 2, report.members.iter().map(row));
-    }
-    match report.members[..] {
-        [] => out.line("no node is running"),
-        _ => all_views(out, report),
+        out.table(["member", "state", "phi", "incarnation", "epoch"], 2, report.members.iter().map(row));
+    } else if report.members.is_empty() {
+        out.line("no node is running");
+    } else {
+        all_views(out, report);
     }
 }
 
 /// Shows a row for each member as most others see it, and below the table the observers that disagree.
 fn all_views(out: &mut TextWriter, report: &MembersReport) {
-    let (mut rows, mut minorities) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut minorities = Vec::new();
+    // The report is sorted by member, so each chunk holds all views of one member.
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
         // A member always says that it is up, so its own view counts only if nobody else can be asked.
         let others = || views.iter().filter(|view| view.as_seen_by != view.id);
@@ -63,6 +72,8 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
         let severity = |state: &str| STATES.iter().position(|known| *known == state).unwrap_or_default();
         let common =
             others().max_by_key(|view| (votes(view.state), severity(view.state), view.epoch)).unwrap_or(&views[0]);
+
+        // A state needs more than half of the other nodes' views.
         let is_disputed = votes(common.state) * 2 <= others().count() && others().count() > 0;
         rows.push(row(&MemberViewReport {
             state: if is_disputed { "disputed" } else { common.state },
@@ -71,13 +82,18 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
             epoch: views.iter().map(|view| view.epoch).max().unwrap_or_default(),
             ..common.clone()
         }));
+
         for state in STATES.into_iter().filter(|state| *state != common.state) {
-            let observers = views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by);
-            minorities.push(((state, Vec::from_iter(observers)), &*common.id));
+            let observers: Vec<&str> =
+                views.iter().filter(|view| view.state == state).map(|view| &*view.as_seen_by).collect();
+            if !observers.is_empty() {
+                minorities.push(((state, observers), &*common.id));
+            }
         }
     }
-    minorities.retain(|((_, observers), _)| !observers.is_empty());
     out.table(["member", "state", "highest phi", "incarnation", "epoch"], 2, rows);
+
+    // `leaders` has one entry for each node that was asked.
     match &report.leaders[..] {
         [only] => return out.line(&format!("only {} is running", only.node)),
         all if minorities.is_empty() => out.line(&format!("all {} running nodes agree on who is up", all.len())),

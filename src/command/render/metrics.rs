@@ -12,11 +12,18 @@ use crate::types::Time;
 
 pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let rows = nodes.iter().map(|node| {
-        let ops = node.operations;
-        let [ok, failed, unknown, in_flight] = [ops.ok, ops.failed, ops.indeterminate, ops.in_flight].map(grouped);
-        let [hits, misses, hints] = [node.cache_hits, node.cache_misses, node.hints].map(grouped);
-        let (tombstones, log) = (grouped(node.tombstones), bytes(node.log_bytes));
-        [node.id.clone(), ok, failed, unknown, in_flight, hits, misses, hints, tombstones, log]
+        [
+            node.id.clone(),
+            grouped(node.operations.ok),
+            grouped(node.operations.failed),
+            grouped(node.operations.indeterminate),
+            grouped(node.operations.in_flight),
+            grouped(node.cache_hits),
+            grouped(node.cache_misses),
+            grouped(node.hints),
+            grouped(node.tombstones),
+            bytes(node.log_bytes),
+        ]
     });
     let header =
         ["node", "ok", "failed", "indeterminate", "in flight", "cache hits", "misses", "hints", "tombstones", "log"];
@@ -30,27 +37,34 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     if !report.nodes.is_empty() {
         by_coordinator(out, &report.nodes);
     }
-    let [delivered, dropped, in_flight] = [messages.delivered, messages.dropped, messages.in_flight].map(grouped);
+
     let sent = counted(messages.sent, "message");
+    let delivered = grouped(messages.delivered);
+    let dropped = grouped(messages.dropped);
+    let in_flight = grouped(messages.in_flight);
     let twice = if messages.duplicated > 0 { grouped(messages.duplicated) + " duplicated, " } else { String::new() };
     out.line(&format!("{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} in flight"));
     if report.late_answers > 0 {
-        out.line(&format!(
-            "{} dropped: the requesting process had exited",
-            counted(report.late_answers, "late answer")
-        ));
+        let answers = counted(report.late_answers, "late answer");
+        out.line(&format!("{answers} dropped: the requesting process had exited"));
     }
-    let (hits, reads) = (report.cache_hits, report.cache_hits + report.cache_misses);
+
+    let hits = report.cache_hits;
+    let reads = hits + report.cache_misses;
     out.line(&format!("{} of values at replicas, {} from the cache", counted(reads, "read"), share(hits, reads)));
     out.line(&counted(report.read_repairs, "read repair"));
+
     if repairs.passes > 0 {
-        let (passes, versions) = (counted(repairs.passes, "repair"), counted(repairs.versions_streamed, "version"));
-        let (size, tombstones) = (bytes(repairs.bytes_streamed), counted(repairs.tombstones_collectable, "tombstone"));
+        let passes = counted(repairs.passes, "repair");
+        let versions = counted(repairs.versions_streamed, "version");
+        let size = bytes(repairs.bytes_streamed);
+        let tombstones = counted(repairs.tombstones_collectable, "tombstone");
         out.line(&format!("{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"));
         if repairs.values_dropped > 0 {
             out.line(&format!("dropped {} that other replicas had deleted", counted(repairs.values_dropped, "value")));
         }
     }
+
     out.line(&hints(&report.hints));
     losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
     losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
@@ -71,14 +85,18 @@ fn losses(out: &mut TextWriter, cause: &str, losses: &LossesReport, describe: fn
     if losses.count > 0 {
         out.line(&format!("acknowledged writes lost to {cause}: {}", grouped(losses.count)));
     }
-    if let older @ 1.. = losses.count.saturating_sub(losses.newest.len() as u64) {
+    let older = losses.count.saturating_sub(losses.newest.len() as u64);
+    if older > 0 {
         out.dim(&format!("{} before these", grouped(older)));
     }
-    losses.newest.iter().for_each(|loss| out.line(&format!("{}: {}", escape::word(&loss.key), describe(loss))));
+    for loss in &losses.newest {
+        out.line(&format!("{}: {}", escape::word(&loss.key), describe(loss)));
+    }
 }
 
 fn lost_to_skew(LostWrite { lost, winner, before, ahead, .. }: &LostWrite) -> String {
-    let (before, ahead) = (timespan(*before), timespan(*ahead));
+    let before = timespan(*before);
+    let ahead = timespan(*ahead);
     let winner =
         format!("a write through {} that came {before} earlier with a timestamp {ahead} later", winner.through);
     format!("written through {} at {}, hidden by {winner}", lost.through, clock(lost.at))
@@ -96,7 +114,8 @@ fn lost_to_conflict(LostWrite { lost, winner, .. }: &LostWrite) -> String {
 pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
     for LostWrite { key, lost, winner, .. } in writes {
         let key = escape::word(key);
-        let (deletion, long_value) = (format!("the delete of {key}"), format!("a long value of {key}"));
+        let deletion = format!("the delete of {key}");
+        let long_value = format!("a long value of {key}");
         for (label, write) in [("lost write:", lost), ("hidden by: ", winner)] {
             let what = written(write, |value| format!("{key} = {value}"), &deletion, &long_value);
             out.line(&format!("{label} {what}, acknowledged by {} at {} s", write.through, precise_clock(write.at)));
@@ -119,27 +138,38 @@ pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
 
 /// Describes a write by its value, as a deletion, or as a value that was too long to keep in the report.
 fn written(write: &WriteSummary, value: impl FnOnce(String) -> String, deletion: &str, long_value: &str) -> String {
-    let without_value = if write.is_deletion { deletion } else { long_value };
-    write.value.as_ref().map_or_else(|| without_value.to_owned(), |bytes| value(escape::abbreviated(bytes)))
+    match &write.value {
+        Some(bytes) => value(escape::abbreviated(bytes)),
+        None if write.is_deletion => deletion.to_owned(),
+        None => long_value.to_owned(),
+    }
 }
 
 pub(super) fn clients_ended(out: &mut TextWriter, report: &ClientsReport) {
     let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
-    let [ok, failed, unknown] = [sum(|op| op.ok), sum(|op| op.failed), sum(|op| op.indeterminate)].map(grouped);
+    let ok = grouped(sum(|op| op.ok));
+    let failed = grouped(sum(|op| op.failed));
+    let unknown = grouped(sum(|op| op.indeterminate));
     let clients = counted(report.clients as u64, "client");
     out.lead(&format!("{clients} ended: {ok} ok, {failed} failed, {unknown} indeterminate"));
     by_kind(out, &report.operations);
+
     if let Some(Stall { requests, threshold, waited }) = report.stall {
-        let (requests, threshold) = (counted(requests, "request"), timespan(threshold));
+        let requests = counted(requests, "request");
+        let threshold = timespan(threshold);
+        // The clients run side by side, so their time is the duration once for each of them.
         let share = share(waited.0, report.took.0.saturating_mul(report.clients as u64));
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
-    match counted(report.stale, "stale read") {
-        _ if report.stale == 0 => out.dim("no stale reads"),
-        reads => out.line(&format!("{reads} missed an acknowledged write")),
+    if report.stale == 0 {
+        out.dim("no stale reads");
+    } else {
+        out.line(&format!("{} missed an acknowledged write", counted(report.stale, "stale read")));
     }
+
     let per_second = sum(|op| op.ok).saturating_mul(1_000_000) / report.took.0.max(1);
-    let (rate, took) = (counted(per_second, "operation"), timespan(report.took));
+    let rate = counted(per_second, "operation");
+    let took = timespan(report.took);
     out.dim(&format!("{rate} per second for {took} virtual; latency at the client"));
 }
 
@@ -162,7 +192,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
 }
 
 fn row(op: &OperationMetrics) -> [String; 9] {
-    // Simulated clients also record the latency of a timeout.
+    // Simulated clients also record the latency of a timeout, so there may be latencies without a success.
     let latency = |time| if op.ok == 0 && op.max == Time(0) { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
     [op.name.to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]

@@ -21,19 +21,28 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     if out.base == TimeBase::Virtual || stats.operations.issued > 0 {
         out.lead(&operations(stats.operations));
     }
+
     let rows = stats.nodes.iter().map(|node| {
+        // A node that is down cannot be asked, and 0 would be misleading.
         let if_up = |number: String| if node.state == "down" { "?".to_owned() } else { number };
-        let [copies, hits, misses] = [node.keys, node.cache_hits, node.cache_misses].map(grouped).map(if_up);
-        [node.id.clone(), state(node), copies, if_up(bytes(node.log_bytes)), hits, misses]
+        [
+            node.id.clone(),
+            state(node),
+            if_up(grouped(node.keys)),
+            if_up(bytes(node.log_bytes)),
+            if_up(grouped(node.cache_hits)),
+            if_up(grouped(node.cache_misses)),
+        ]
     });
     out.table(["node", "state", "copies", "log size", "cache hits", "misses"], 2, rows);
-    let (keys, copies) = (counted(stats.keys, "key"), counted(stats.copies, "copy"));
-    let fullest = format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
+
     let at_least = if stats.is_partial { "at least " } else { "" };
-    out.line(&format!(
-        "{at_least}{keys}, {copies}{}",
-        if stats.copies > 0 && stats.nodes.len() > 1 { &fullest } else { "" }
-    ));
+    let mut totals = format!("{at_least}{}, {}", counted(stats.keys, "key"), counted(stats.copies, "copy"));
+    if stats.copies > 0 && stats.nodes.len() > 1 {
+        totals += &format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
+    }
+    out.line(&totals);
+
     let hits: u64 = stats.nodes.iter().map(|node| node.cache_hits).sum();
     let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
     if reads > 0 {
@@ -45,7 +54,9 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
 fn operations(OperationCounts { issued, ok, failed, indeterminate, in_flight }: OperationCounts) -> String {
     let mut line = format!("{}: {} ok, {} failed", counted(issued, "operation"), grouped(ok), grouped(failed));
     for (count, outcome) in [(indeterminate, "indeterminate"), (in_flight, "in flight")] {
-        line.extend((count > 0).then(|| format!(", {} {outcome}", grouped(count))));
+        if count > 0 {
+            line += &format!(", {} {outcome}", grouped(count));
+        }
     }
     line
 }
@@ -63,24 +74,35 @@ pub(super) fn status(
     seen_by: Option<&str>,
     change: Option<&ChangeUnderWay>,
 ) {
-    seen_by.into_iter().for_each(|node| out.line(&format!("as {node} sees it")));
+    if let Some(node) = seen_by {
+        out.line(&format!("as {node} sees it"));
+    }
     out.line(if seen_by.is_some() { "Status=Up/Down/?unknown" } else { "Status=Up/Down" });
     out.line("|/ State=Normal/Leaving/Joining/Moving");
+
     let rows = nodes.iter().map(|node| {
         let letter = match node.vitality {
             NodeStatus::Up => 'U',
             NodeStatus::Down => 'D',
             NodeStatus::Unknown => '?',
         };
-        let (load, tokens) = (node.load_bytes.map_or("?".to_owned(), bytes), grouped(node.tokens.into()));
-        let (owns, host_id) = (format!("{:.1}%", node.owns * 100.0), format!("{:016x}", node.host_id));
+        let load = node.load_bytes.map_or("?".to_owned(), bytes);
+        let tokens = grouped(node.tokens.into());
+        let owns = format!("{:.1}%", node.owns * 100.0);
+        let host_id = format!("{:016x}", node.host_id);
         [format!("{letter}{}", node.phase), node.id.clone(), load, tokens, owns, host_id]
     });
     out.table(["--", "Node", "Load", "Tokens", "Owns (effective)", "Host ID"], 2, rows);
-    for node in nodes.iter().filter(|node| node.is_recovering || !node.faults.is_empty()) {
-        let recovering = node.is_recovering.then(|| "recovering, answers no reads yet".to_owned());
-        let problems: Vec<String> = recovering.into_iter().chain(node.faults.iter().map(Fault::short)).collect();
-        out.line(&format!("{}: {}", node.id, problems.join(", ")));
+
+    for node in nodes {
+        let mut problems: Vec<String> = Vec::new();
+        if node.is_recovering {
+            problems.push("recovering, answers no reads yet".to_owned());
+        }
+        problems.extend(node.faults.iter().map(Fault::short));
+        if !problems.is_empty() {
+            out.line(&format!("{}: {}", node.id, problems.join(", ")));
+        }
     }
     running_change(out, change);
 }

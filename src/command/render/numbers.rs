@@ -9,8 +9,10 @@ pub fn grouped(number: u64) -> String {
 
 /// Formats a count with its noun: `1 key`, `2,154 keys`.
 pub fn counted(number: u64, noun: &str) -> String {
+    if number == 1 {
+        return format!("1 {noun}");
+    }
     match noun {
-        _ if number == 1 => format!("1 {noun}"),
         "copy" => grouped(number) + " copies",
         "primary" => grouped(number) + " primaries",
         _ => format!("{} {noun}s", grouped(number)),
@@ -28,7 +30,11 @@ pub fn significant(number: f64) -> String {
         0.0 => "0".to_owned(),
         ..0.0 => format!("-{}", significant(-number)),
         99.95..1e15 => grouped(number.round() as u64),
-        0.000_099_95..99.95 => format!("{number:.*}", (2.0 - libm::log10(number / 0.9995).floor()) as usize),
+        0.000_099_95..99.95 => {
+            // The division allows for rounding up: 9.996 is shown as 10.0, not as 10.00.
+            let decimals = (2.0 - libm::log10(number / 0.9995).floor()) as usize;
+            format!("{number:.decimals$}")
+        }
         _ => format!("{number:.2e}"),
     }
 }
@@ -39,7 +45,11 @@ pub fn chance(chance: f64) -> String {
         0.0 | 1.0 => format!("{} %", chance.abs() * 100.0),
         ..0.000_01 => format!("{chance:.2e}"),
         0.999_999..1.0 => ">99.9999 %".to_owned(),
-        0.99..1.0 => format!("{:.*} %", (-libm::log10(1.0 - chance).floor() - 2.0).max(2.0) as usize, chance * 100.0),
+        0.99..1.0 => {
+            // The decimals reach the first digit that is not a nine. With fewer, the chance would round to 100 %.
+            let decimals = (-libm::log10(1.0 - chance).floor() - 2.0).max(2.0) as usize;
+            format!("{:.decimals$} %", chance * 100.0)
+        }
         _ => format!("{} %", significant(chance * 100.0)),
     }
 }
@@ -54,9 +64,12 @@ pub(super) fn shares(ratios: &[f64]) -> Vec<String> {
     let exact: Vec<f64> = ratios.iter().map(|ratio| ratio * 1000.0).collect();
     let mut tenths: Vec<i64> = exact.iter().map(|tenths| tenths.floor() as i64).collect();
     let missing = exact.iter().sum::<f64>().round() as i64 - tenths.iter().sum::<i64>();
+
     let mut order: Vec<usize> = (0..exact.len()).collect();
     order.sort_by(|a, b| exact[*b].fract().total_cmp(&exact[*a].fract()));
-    order.into_iter().take(usize::try_from(missing).unwrap_or(0)).for_each(|index| tenths[index] += 1);
+    for index in order.into_iter().take(usize::try_from(missing).unwrap_or(0)) {
+        tenths[index] += 1;
+    }
     tenths.into_iter().map(|tenths| format!("{}.{} %", tenths / 10, tenths % 10)).collect()
 }
 

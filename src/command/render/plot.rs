@@ -26,28 +26,42 @@ pub fn clipped(label: &str, width: usize) -> String {
     if measure_text_width(&label) <= width {
         return label;
     }
+    // The last column is left for the ellipsis.
     let starts = label.char_indices().map(|(end, _)| &label[..end]);
-    format!("{}…", starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default())
+    let longest = starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default();
+    format!("{longest}…")
 }
 
 fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
     let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
+    let columns = width - margin - 2;
     // The ticks are a whole number of rows apart.
-    let (columns, rows) = (width - margin - 2, MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1);
+    let rows = MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1;
     let mut canvas = Canvas { columns, rows, cells: vec![(' ', Style::new()); columns * rows] };
+
+    // Each mark's label gets a row above the plot. The lines of the earlier marks run down through that row.
     let mut above = vec![' '; width];
     for (place, label) in &layout.marks {
         let column = nearest(*place, columns);
-        canvas.cells.iter_mut().skip(column).step_by(columns).for_each(|cell| *cell = ('┊', DIM));
+        for cell in canvas.cells.iter_mut().skip(column).step_by(columns) {
+            *cell = ('┊', DIM);
+        }
         out.row(&flag(&above, margin + 2 + column, label));
         above[margin + 2 + column] = '┊';
     }
-    let paths: Vec<_> = layout.curves.iter().zip(PENS).map(|(curve, pen)| canvas.curve(&curve.1, pen.1)).collect();
+
+    let mut paths = Vec::new();
+    for ((_, points), (_, color)) in layout.curves.iter().zip(PENS) {
+        paths.push(canvas.curve(points, color));
+    }
     match &paths[..] {
+        // A lone Braille dot is easy to miss.
         [path] if path.len() == 1 => canvas.cells[path[0]].0 = '•',
+        // A single curve needs no letters.
         [_] => {}
         _ => canvas.add_letters(&paths),
     }
+
     for (row, cells) in canvas.cells.chunks(columns).enumerate() {
         let tick = layout.y_ticks.iter().find(|(place, _)| nearest(1.0 - place, rows) == row);
         let (label, axis) = tick.map_or(("", '│'), |(_, label)| (label, '┤'));
@@ -55,15 +69,24 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
         let runs = cells[..end].chunk_by(|a, b| a.1 == b.1).map(|run| (run[0].1, run.iter().map(|c| c.0).collect()));
         out.spans([(DIM, format!("{label:>margin$} {axis}"))].into_iter().chain(runs));
     }
-    let (mut axis, mut labels) = (vec!['─'; columns], String::new());
+    draw_x_axis(out, layout, x_label, margin, width);
+}
+
+/// Draws the horizontal axis with its ticks and its label. The labels of the vertical axis take `margin` columns.
+fn draw_x_axis(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, margin: usize, width: usize) {
+    let columns = width - margin - 2;
+    let mut axis = vec!['─'; columns];
+    let mut labels = String::new();
     for (place, label) in &layout.x_ticks {
         let column = nearest(*place, columns);
         let start = (margin + 2 + column).saturating_sub(label.len() / 2).min(width - label.len());
+        // A tick is left out if its label would touch the one before.
         if start > labels.len() {
             axis[column] = '┬';
             labels = format!("{labels:start$}{label}");
         }
     }
+
     let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
     for line in [format!("{:margin$} └{}", "", String::from_iter(axis)), labels, x_label] {
         out.spans([(DIM, line)]);
@@ -77,11 +100,13 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
         }
         return;
     }
+
     let names: Vec<_> = layout.curves.iter().map(|(name, _)| clipped(name, width - 3)).collect();
     let entries: Vec<_> = names.iter().zip(PENS).collect();
     let room = widest(&names) + 3;
     for line in entries.chunks((width + 3) / (room + 3)) {
         out.spans(line.iter().enumerate().flat_map(|(nth, (name, (letter, color)))| {
+            // The last entry is not padded, so that the line does not end in spaces.
             let name = pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
             [(color.on_default().bold(), letter.to_string()), (Style::new(), format!(": {name}"))]
         }));
@@ -89,11 +114,13 @@ fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
 }
 
 fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
-    let texts: Vec<_> = bars.iter().map(|bar| clipped(&bar.2, width / 3)).collect();
+    let texts: Vec<_> = bars.iter().map(|(_, _, text)| clipped(text, width / 3)).collect();
     let text_width = widest(&texts);
-    let labels: Vec<_> = bars.iter().map(|bar| clipped(&bar.0, width * 3 / 4 - text_width - 2)).collect();
+    // At least a quarter of the width is left for the bars.
+    let labels: Vec<_> = bars.iter().map(|(label, _, _)| clipped(label, width * 3 / 4 - text_width - 2)).collect();
     let label_width = widest(&labels);
     let columns = width - label_width - text_width - 2;
+
     let place = bar_scale(bars, limit);
     // The longest bar ends in the middle of the last column, where a line can be drawn.
     let eighths = |length| (place(length) * (8 * columns - 4) as f64).round() as usize;
@@ -116,11 +143,14 @@ fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option
 
 /// Returns the row `behind` with the top of a vertical line at `column`, and its label on the side that has room.
 fn flag(behind: &[char], column: usize, label: &str) -> String {
-    let (left, right) = (column.saturating_sub(1), behind.len().saturating_sub(column + 2));
+    let left = column.saturating_sub(1);
+    let right = behind.len().saturating_sub(column + 2);
     let label = clipped(label, left.max(right));
-    match measure_text_width(&label) {
-        length if length <= right => format!("{}┌ {label}", String::from_iter(&behind[..column])),
-        length => format!("{}{label} ┐", String::from_iter(&behind[..left - length])),
+    let length = measure_text_width(&label);
+    if length <= right {
+        format!("{}┌ {label}", String::from_iter(&behind[..column]))
+    } else {
+        format!("{}{label} ┐", String::from_iter(&behind[..left - length]))
     }
 }
 
@@ -134,14 +164,20 @@ struct Canvas {
 impl Canvas {
     /// Joins points with straight lines. Returns the cells on the way.
     fn curve(&mut self, points: &[(f64, f64)], color: AnsiColor) -> Vec<usize> {
-        let (width, height) = (2.0 * (self.columns - 1) as f64, 4.0 * (self.rows - 1) as f64);
+        // Positions count in dots, from the middle of the first cell to the middle of the last, where the ticks are.
+        let width = 2.0 * (self.columns - 1) as f64;
+        let height = 4.0 * (self.rows - 1) as f64;
         let dots: Vec<_> = points.iter().map(|(x, y)| (1.0 + x * width, 2.0 + (1.0 - y) * height)).collect();
+
         let mut path = Vec::new();
+        // The first point is joined with itself, so a curve of one point is drawn too.
         for (from, to) in dots.first().into_iter().chain(&dots).zip(&dots) {
             let steps = (to.0 - from.0).abs().max((to.1 - from.1).abs()).ceil().max(1.0);
             for part in (1..=steps as usize).map(|step| step as f64 / steps) {
-                let (x, y) = ((from.0 + part * (to.0 - from.0)) as usize, (from.1 + part * (to.1 - from.1)) as usize);
+                let x = (from.0 + part * (to.0 - from.0)) as usize;
+                let y = (from.1 + part * (to.1 - from.1)) as usize;
                 let cell = y / 4 * self.columns + x / 2;
+                // `max` turns a space or the line of a mark into the empty pattern, and keeps earlier dots.
                 let dots = u32::from(self.cells[cell].0).max(NO_DOTS) | DOTS[y % 4][x % 2];
                 self.cells[cell] = (char::from_u32(dots).unwrap_or(' '), color.on_default());
                 path.push(cell);
@@ -174,7 +210,7 @@ pub fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
 
 /// The label of any tick fits in this many columns.
 const MIN_WIDTH: usize = 30;
-/// Wider curves would style flat.
+/// Wider curves would look flat.
 const MAX_WIDTH: usize = 100;
 const MIN_ROWS: usize = 12;
 /// Cells from one letter of a curve to the next.

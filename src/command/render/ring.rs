@@ -27,7 +27,9 @@ fn belongs_on(key: &[u8], replicas: &[String]) -> String {
 /// Draws the ring, or lists every token.
 pub(super) fn ring(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>, lists_tokens: bool, verbose: bool) {
     if lists_tokens {
-        ring.tokens.iter().for_each(|token| out.line(&format!("{:016x}  {}", token.token, token.replicas.join(" "))));
+        for token in &ring.tokens {
+            out.line(&format!("{:016x}  {}", token.token, token.replicas.join(" ")));
+        }
     } else {
         picture(out, ring, key);
     }
@@ -40,17 +42,25 @@ pub(super) fn ring(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>, l
 fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     let replicas = key.map_or(&[][..], |key| ring.replicas(key));
     out.lead(&summary(ring));
-    key.inspect(|key| out.line(&belongs_on(key.bytes(), replicas)));
+    if let Some(key) = key {
+        out.line(&belongs_on(key.bytes(), replicas));
+    }
     out.line("");
-    let (label, width) = (widest(ring.owners.iter().map(|owner| &owner.id)), out.style.width.min(MAX_WIDTH));
+
+    let label = widest(ring.owners.iter().map(|owner| &owner.id));
+    let width = out.style.width.min(MAX_WIDTH);
     let bar = if width < label + SHARE_WIDTH + BAR_WIDTH + MIN_COLUMNS + MARK_WIDTH + 3 { 0 } else { BAR_WIDTH };
     let left = label + SHARE_WIDTH + bar + 2;
     let window = RingWindow::of(ring, key, width.saturating_sub(left + 1 + MARK_WIDTH).max(2));
+
     let titles = [format!("{:label$}  share{}", "", if bar > 0 { " of the ring" } else { "" }), String::new()];
     let headings = window.as_ref().map(|window| window.headings(key)).unwrap_or_default();
-    for (title, heading) in titles.iter().zip(headings).filter(|(title, heading)| title.len() + heading.len() > 0) {
-        out.row(super::clipped(format!("{title:left$} {heading}").trim_end(), width).as_ref());
+    for (title, heading) in titles.iter().zip(headings) {
+        if !title.is_empty() || !heading.is_empty() {
+            out.row(&super::clipped(format!("{title:left$} {heading}").trim_end(), width));
+        }
     }
+
     let largest = ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max);
     let percentages = shares(&Vec::from_iter(ring.owners.iter().map(|owner| owner.primary)));
     let rows = Vec::from_iter(ring.owners.iter().zip(percentages).filter(|(owner, _)| is_shown(ring, owner, replicas)));
@@ -60,9 +70,11 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
         let row = format!("{:label$}{share:>SHARE_WIDTH$} {bars}", owner.id);
         out.row(format!("{row:left$}{arcs}").trim_end());
     }
-    if let hidden @ 1.. = ring.owners.len() - rows.len() {
+    let hidden = ring.owners.len() - rows.len();
+    if hidden > 0 {
         out.dim(&format!("and {}; status lists all", counted(hidden as u64, "more node")));
     }
+
     if window.is_some() {
         out.line("");
         out.dim("o is a virtual node, and --- the keys that it owns.");
@@ -88,9 +100,13 @@ fn summary(ring: &RingReport) -> String {
 
 /// Returns true if a node gets a row. Of many nodes only the replicas do, and those with the largest and smallest share.
 fn is_shown(ring: &RingReport, owner: &OwnerReport, replicas: &[String]) -> bool {
+    if ring.owners.len() <= MAX_NODES || replicas.contains(&owner.id) {
+        return true;
+    }
     let by_share = |one: &&OwnerReport, other: &&OwnerReport| one.primary.total_cmp(&other.primary);
-    let extremes = || [ring.owners.iter().min_by(by_share), ring.owners.iter().max_by(by_share)].into_iter().flatten();
-    ring.owners.len() <= MAX_NODES || replicas.contains(&owner.id) || extremes().any(|it| it.id == owner.id)
+    let smallest = ring.owners.iter().min_by(by_share);
+    let largest = ring.owners.iter().max_by(by_share);
+    [smallest, largest].into_iter().flatten().any(|extreme| extreme.id == owner.id)
 }
 
 /// The part of the ring that is drawn. Distances count clockwise from its left edge, in hashes.
@@ -110,15 +126,20 @@ impl<'a> RingWindow<'a> {
         let Some(key) = key else {
             return is_small.then_some(RingWindow { ring, start: 0, length: WHOLE_RING, columns, walk: Vec::new() });
         };
-        let (mut walk, last) = (Vec::new(), ring.replicas(key).last());
+
+        let last = ring.replicas(key).last();
+        let mut walk = Vec::new();
         for index in (0..ring.tokens.len()).cycle().skip(ring.owner_index(key)).take(ring.tokens.len()) {
             walk.push(index);
+            // The first replica of a token is the node that the token belongs to.
             if ring.tokens[index].replicas.first() == last {
                 break;
             }
         }
+
         let walked = u128::from(ring.tokens[*walk.last()?].token.wrapping_sub(key.token().0)) + 1;
         let length = if is_small { WHOLE_RING } else { WHOLE_RING.min(walked * 3 / 2) };
+        // The window begins a little before the key, but never so early that the end of the walk falls outside.
         let before = (length / 8).min((length - walked) / 2);
         Some(RingWindow { ring, start: key.token().0.wrapping_sub(before as u64), length, columns, walk })
     }
@@ -135,26 +156,38 @@ impl<'a> RingWindow<'a> {
             WHOLE_RING => "the whole ring".to_owned(),
             length => format!("{} % of the ring", significant(100.0 * length as f64 / WHOLE_RING as f64)),
         };
-        let pointer = key.and_then(|key| {
-            Some(format!("{}v {}", " ".repeat(self.column(key.token().0)?), escape::word(key.bytes())))
-        });
-        [part + ", clockwise -->", pointer.unwrap_or_default()]
+        let pointer = if let Some(key) = key
+            && let Some(column) = self.column(key.token().0)
+        {
+            format!("{}v {}", " ".repeat(column), escape::word(key.bytes()))
+        } else {
+            String::new()
+        };
+        [part + ", clockwise -->", pointer]
     }
 
     /// Returns the row of `node`: its arcs, its tokens, and the rank of each token on the walk.
     fn row(&self, node: &str, replicas: &[String]) -> String {
         let tokens = &self.ring.tokens;
         let is_own = |index: &usize| tokens[*index].replicas.first().is_some_and(|owner| owner == node);
+
         let arc = |column: usize| {
+            // A column covers many hashes. It shows the owner of the one in its middle.
             let middle = self.length * (2 * column as u128 + 1) / (2 * self.columns as u128);
             let hash = self.start.wrapping_add(middle as u64);
-            if is_own(&(tokens.partition_point(|token| token.token < hash) % tokens.len())) { '-' } else { ' ' }
+            let next_token = tokens.partition_point(|token| token.token < hash) % tokens.len();
+            if is_own(&next_token) { '-' } else { ' ' }
         };
         let mut cells: Vec<char> = (0..self.columns).map(arc).chain([' '; MARK_WIDTH]).collect();
+
         let column_of = |index: usize| self.column(tokens[index].token);
-        (0..tokens.len()).filter(is_own).filter_map(column_of).for_each(|column| cells[column] = 'o');
+        for column in (0..tokens.len()).filter(is_own).filter_map(column_of) {
+            cells[column] = 'o';
+        }
+
         let rank = replicas.iter().position(|replica| replica == node).and_then(|rank| RANKS.get(rank));
         for (nth, column) in self.walk.iter().copied().filter(is_own).filter_map(column_of).enumerate() {
+            // A node is a replica only once, so the walk skips its later tokens.
             let mark = format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
             let is_free = |at: &usize| cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '));
             // A rank moves past the tokens that are in its way. "skip" stands at its own token, or nowhere.

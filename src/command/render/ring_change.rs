@@ -35,6 +35,7 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
         [member.status.to_owned(), percent(member.ring), percent(pending), member.id.clone()]
     });
     out.table(["status", "ring now", "ring after", "node"], 4, rows);
+
     movement(out, &plan.change, ["would move", "would get"]);
     if plan.change.copies > 0 {
         if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
@@ -43,9 +44,11 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
                 out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "key"), bytes(node.bytes)));
             }
         }
-        let (before, after) = (plan.balance_before.1, plan.balance_after.1);
+        let (_, before) = plan.balance_before;
+        let (_, after) = plan.balance_after;
         out.line(&format!("the fullest node would have {after:.2} times its fair share (now {before:.2})"));
     }
+
     let change = if plan.joins { "addnode" } else { "removenode" };
     let force = if plan.is_forced { " --force" } else { "" };
     out.dim(&format!("this is only a plan; {change} {}{force} does it", plan.change.nodes.join(" ")));
@@ -60,6 +63,7 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
         repaired => out.lead(&format!("repaired {}", counted(repaired, "version"))),
     }
     transfers(out, &report.pairs, "version");
+
     if !report.left_out.is_empty() {
         out.line(&format!("skipped {} (not answering, or unable to write)", report.left_out.join(" ")));
     }
@@ -75,13 +79,17 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
 /// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a plan.
 fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str; 2]) {
     if report.copies == 0 && report.copied == 0 {
-        return out.line("nothing to move: there are no keys");
+        out.line("nothing to move: there are no keys");
+        return;
     }
-    let [copied, copies] = [report.copied, report.copies].map(grouped);
+
+    let copied = grouped(report.copied);
+    let copies = grouped(report.copies);
     let actual = share(report.copied, report.copies);
     // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
     let fair = if report.minimum > 0 { format!("; fair share {}", percent(report.fair_share)) } else { String::new() };
     out.line(&format!("{moved} {copied} of {copies} copies ({actual}{fair})"));
+
     if let Some(NewPrimaries { keys, on_ring, by_modulo }) = report.new_primaries {
         let ring = format!("{} of {} {got} a new primary", grouped(on_ring), counted(keys, "key"));
         let modulo = format!("with hash mod N, {}", grouped(by_modulo));
@@ -91,6 +99,7 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
         let keys: Vec<String> = report.named_keys.iter().map(|key| escape::word(key)).collect();
         out.line(&format!("keys that {moved}: {}", keys.join(" ")));
     }
+
     transfers(out, &report.pairs, "key");
     if !report.is_remote {
         out.line(&format!("{} {moved} between the other nodes", counted(report.between_others, "key")));

@@ -7,34 +7,59 @@ use crate::command::escape;
 
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
 pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
-    let (keys, copies) = (counted(stats.keys, "key"), counted(stats.copies, "copy"));
+    let keys = counted(stats.keys, "key");
+    let copies = counted(stats.copies, "copy");
     let at_least = if stats.is_partial { "at least " } else { "" };
     out.lead(&format!("{at_least}{keys}, stored as {copies} on {}", counted(stats.nodes.len() as u64, "node")));
-    let column = |title: &str, cells: Vec<String>| [vec![title.to_owned()], cells].concat();
-    let of_nodes = |cell: &dyn Fn(&NodeReport) -> String| Vec::from_iter(stats.nodes.iter().map(cell));
-    let labels = column("node", of_nodes(&|node| node.id.clone()));
-    let states = column("", of_nodes(&|node| Some(nodes::state(node)).filter(|it| it != "up").unwrap_or_default()));
-    let known = |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
-    let mut numbers = vec![
-        column("copies", of_nodes(&|node| known(node.keys, node.state == "down"))),
-        column("primary for", of_nodes(&|node| known(node.primaries, node.state == "down" && stats.is_partial))),
-    ];
-    if !stats.is_partial {
-        numbers.push(column("primary share", shares(&Vec::from_iter(stats.nodes.iter().map(|node| node.share)))));
-    }
-    let used = |numbers: &[Vec<String>]| numbers.iter().chain([&labels, &states]).map(|it| widest(it) + 2).sum();
+
+    let labels = column("node", stats.nodes.iter().map(|node| node.id.clone()));
+    let states = column("", stats.nodes.iter().map(unusual_state));
+    let mut numbers = number_columns(stats);
+
+    // A narrow terminal loses numbers from the right, so that the bars keep their least length.
+    let used = |numbers: &[Vec<String>]| -> usize {
+        numbers.iter().chain([&labels, &states]).map(|cells| widest(cells) + 2).sum()
+    };
     while out.style.terminal && numbers.len() > 1 && used(&numbers) + MIN_BAR > out.style.width {
         numbers.pop();
     }
     let room = out.style.width.saturating_sub(used(&numbers)).clamp(MIN_BAR, MAX_BAR);
+    // It is at least 1, because `bar` divides by it.
     let fullest = stats.nodes.iter().map(|node| node.keys).fold(1, u64::max);
-    let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, room)).collect());
-    let (label, widths) = (widest(&labels), Vec::from_iter(numbers.iter().map(widest)));
+    let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, room)));
+
+    let label = widest(&labels);
+    let widths = Vec::from_iter(numbers.iter().map(widest));
     for (row, bar) in bars.iter().enumerate() {
         let cells = numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
         out.row(format!("{:label$}  {bar:room$}{}  {}", labels[row], String::from_iter(cells), states[row]).trim_end());
     }
     out.dim(&format!("{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"));
+}
+
+/// Returns the columns to the right of the bars, the most important first.
+fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
+    let known = |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
+    let copies = stats.nodes.iter().map(|node| known(node.keys, node.state == "down"));
+    let primaries = stats.nodes.iter().map(|node| known(node.primaries, node.state == "down" && stats.is_partial));
+
+    let mut columns = vec![column("copies", copies), column("primary for", primaries)];
+    if !stats.is_partial {
+        let ratios: Vec<f64> = stats.nodes.iter().map(|node| node.share).collect();
+        columns.push(column("primary share", shares(&ratios)));
+    }
+    columns
+}
+
+/// Returns the cells of a column, with its title first.
+fn column(title: &str, cells: impl IntoIterator<Item = String>) -> Vec<String> {
+    std::iter::once(title.to_owned()).chain(cells).collect()
+}
+
+/// Returns a node's state, or an empty string if it is up and has no fault.
+fn unusual_state(node: &NodeReport) -> String {
+    let state = nodes::state(node);
+    if state == "up" { String::new() } else { state }
 }
 
 /// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least one cell.
@@ -48,11 +73,18 @@ fn bar(node: &NodeReport, fullest: u64, room: usize) -> String {
 pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], others: &[Vec<u8>]) {
     out.lead(&format!("{node} holds {}", counted((primaries.len() + others.len()) as u64, "key")));
     for (keys, role) in [(primaries, "as the primary"), (others, "as another replica")] {
-        if !keys.is_empty() {
-            out.line(&format!("{} {role}:", grouped(keys.len() as u64)));
-            let words = keys.iter().take(MAX_KEYS).map(|key| escape::abbreviated(escape::word(key).as_bytes()));
-            let rest = (keys.len() > MAX_KEYS).then(|| format!("and {} more", grouped((keys.len() - MAX_KEYS) as u64)));
-            flow("  ", words.chain(rest), " ", out.style.width.min(80)).iter().for_each(|line| out.row(line));
+        if keys.is_empty() {
+            continue;
+        }
+        out.line(&format!("{} {role}:", grouped(keys.len() as u64)));
+
+        let mut words: Vec<String> =
+            keys.iter().take(MAX_KEYS).map(|key| escape::abbreviated(escape::word(key).as_bytes())).collect();
+        if keys.len() > MAX_KEYS {
+            words.push(format!("and {} more", grouped((keys.len() - MAX_KEYS) as u64)));
+        }
+        for line in flow("  ", words, " ", out.style.width.min(80)) {
+            out.row(&line);
         }
     }
     if primaries.len().max(others.len()) > MAX_KEYS {
@@ -62,9 +94,15 @@ pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], othe
 
 /// Shows what each replica holds, and marks those that are behind the others.
 pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verbose: bool) {
-    let (name, newest) = (escape::word(key), copies.iter().filter_map(|copy| copy.version).max());
+    let name = escape::word(key);
     let is_absent = copies.iter().all(|copy| copy.state == CopyState::Missing);
-    out.lead(&if is_absent { format!("no replica has the key {name}") } else { format!("the replicas of {name}") });
+    if is_absent {
+        out.lead(&format!("no replica has the key {name}"));
+    } else {
+        out.lead(&format!("the replicas of {name}"));
+    }
+
+    let newest = copies.iter().filter_map(|copy| copy.version).max();
     let rows = copies.iter().enumerate().map(|(nth, ReplicaCopy { node, state, value, version })| {
         let holds = match (state, value) {
             (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
@@ -74,13 +112,19 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
             (CopyState::Unknown, _) => "(cannot be read: down or failed)".to_owned(),
             (CopyState::Stored | CopyState::Missing, _) => "(nothing)".to_owned(),
         };
-        let is_old = !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest;
-        let remarks = [
-            (nth == 0).then(|| "primary".to_owned()),
-            is_old.then(|| "out of date".to_owned()),
-            version.filter(|_| verbose).map(|version| format!("version {version}")),
-        ];
-        [node.clone(), holds, Vec::from_iter(remarks.into_iter().flatten()).join(", ")]
+
+        let mut remarks = Vec::new();
+        if nth == 0 {
+            remarks.push("primary".to_owned());
+        }
+        // `None` is less than any version, so a replica that lacks the key is out of date too.
+        if !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest {
+            remarks.push("out of date".to_owned());
+        }
+        if verbose && let Some(version) = version {
+            remarks.push(format!("version {version}"));
+        }
+        [node.clone(), holds, remarks.join(", ")]
     });
     out.table(["node", "holds", ""], 3, rows);
 }

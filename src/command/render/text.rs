@@ -39,23 +39,22 @@ pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
 /// Returns the text of an error: the code and what happened, then a hint on a line of its own.
 pub fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
     let mut out = TextWriter::new(style);
-    let diagnostic = error.diagnostic();
-    out.failure(&match line {
-        Some(line) => diagnostic.context(format_args!("line {line}")),
-        None => diagnostic,
-    });
+    let mut diagnostic = error.diagnostic();
+    if let Some(line) = line {
+        diagnostic = diagnostic.context(format_args!("line {line}"));
+    }
+    out.failure(&diagnostic);
     out.into_bytes()
 }
 
 fn write_response(out: &mut TextWriter, response: &Response) {
+    if lists_no_nodes(response) {
+        return no_nodes(out);
+    }
     match response {
         Response::Live(response) => {
             out.base = TimeBase::Wall;
             return write_response(out, response);
-        }
-        _ if lists_no_nodes(response) => {
-            out.line("no nodes");
-            return out.dim("hint: addnode node1");
         }
         Response::Show(stats) => show::cluster(out, stats),
         Response::NodeKeys { node, primaries, others } => show::node(out, node, primaries, others),
@@ -122,10 +121,21 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Marked { solved, exercises, unsolved, missing } => {
             marked(out, *solved, *exercises, unsolved, missing)
         }
-        Response::Demonstrated(lines) => lines.iter().for_each(|line| out.row(line)),
+        Response::Demonstrated(lines) => demonstrated(out, lines),
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
     }
     out.notes(response.notes());
+}
+
+fn no_nodes(out: &mut TextWriter) {
+    out.line("no nodes");
+    out.dim("hint: addnode node1");
+}
+
+fn demonstrated(out: &mut TextWriter, lines: &[String]) {
+    for line in lines {
+        out.row(line);
+    }
 }
 
 fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
@@ -135,8 +145,12 @@ fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
 
 fn marked(out: &mut TextWriter, solved: usize, exercises: usize, unsolved: &Option<String>, missing: &[String]) {
     out.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
-    unsolved.iter().for_each(|task| out.line(&format!("not solved: {task}")));
-    missing.iter().for_each(|goal| out.line(&format!("missing: {goal}")));
+    if let Some(task) = unsolved {
+        out.line(&format!("not solved: {task}"));
+    }
+    for goal in missing {
+        out.line(&format!("missing: {goal}"));
+    }
 }
 
 /// Returns true if the response describes the nodes of a cluster that has none.
@@ -167,7 +181,11 @@ fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutRespons
 }
 
 fn deleted(out: &mut TextWriter, report: &WriteReport) {
-    out.line(&(write_heading("DEL", report) + if report.existed { "" } else { " (it was not there)" }));
+    let mut heading = write_heading("DEL", report);
+    if !report.existed {
+        heading += " (it was not there)";
+    }
+    out.line(&heading);
     write_details(out, "deleted", report);
 }
 
@@ -181,16 +199,26 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let quorum = needed(report.needed, &report.replicas);
     let mut parts = vec![format!("{verb} on {} {quorum}", report.stored_on().join(" "))];
-    let faulty = report.replicas.iter().filter(|node| !report.acks.contains(node)).filter_map(|node| {
-        let why = report.unreachable.iter().find(|(unreachable, _)| unreachable == node).map(|(_, why)| &**why);
-        let hint = report.hinted.contains(node).then_some(", hint kept");
-        Some(((why.or(hint.and(Some("believed to be down")))?, hint.unwrap_or_default()), node.as_str()))
-    });
+
+    let mut faulty = Vec::new();
+    for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
+        let is_hinted = report.hinted.contains(node);
+        let why = match report.unreachable.iter().find(|(unreachable, _)| unreachable == node) {
+            Some((_, why)) => &**why,
+            None if is_hinted => "believed to be down",
+            None => continue,
+        };
+        let hint = if is_hinted { ", hint kept" } else { "" };
+        faulty.push(((why, hint), node.as_str()));
+    }
     for ((why, hint), nodes) in group_by_key(faulty) {
         parts.push(format!("{} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" }));
     }
+
     parts.push(out.base.timespan(report.took));
-    parts.extend(report.newer.map(|_| "a newer version hides it".to_owned()));
+    if report.newer.is_some() {
+        parts.push("a newer version hides it".to_owned());
+    }
     out.dim(&parts.join("; "));
 }
 
@@ -200,6 +228,7 @@ fn needed(needed: usize, replicas: &[String]) -> String {
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
     match &read.value {
+        // A terminal would obey control characters in a value. A pipe gets the exact bytes.
         Some(value) if out.style.terminal => out.row(&escape::escaped(value)),
         Some(value) => out.raw(value),
         None => out.line("(nil)"),
@@ -236,10 +265,14 @@ fn read_details(out: &mut TextWriter, read: &ReadReport) {
 
 /// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its duration.
 fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, write: fn(&mut TextWriter, &T) -> Time) {
-    let (mut succeeded, mut took) = (0, Time(0));
+    let mut succeeded = 0;
+    let mut took = Time(0);
     for KeyResult { key, result } in results {
         match result {
-            Ok(report) => (succeeded, took) = (succeeded + 1, took.plus(write(out, report))),
+            Ok(report) => {
+                succeeded += 1;
+                took = took.plus(write(out, report));
+            }
             Err(error) => {
                 let diagnostic = error.diagnostic();
                 out.error(&format!("{}: {}", escape::word(key), diagnostic.summary()));
@@ -278,13 +311,16 @@ fn restarted(out: &mut TextWriter, node: &str, records: u64) {
 }
 
 fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let (clients, reads) = (counted(options.clients as u64, "client"), percent(options.reads));
+    let clients = counted(options.clients as u64, "client");
+    let reads = percent(options.reads);
     let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
     out.line(&format!("{clients} started: {reads} reads{level}, until virtual time {}", clock(until)));
 }
 
 fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {
-    undone.iter().take(MAX_UNDONE).for_each(|command| out.row(&format!("undone: {command}")));
+    for command in undone.iter().take(MAX_UNDONE) {
+        out.row(&format!("undone: {command}"));
+    }
     if undone.len() > MAX_UNDONE {
         out.dim(&format!("and {}", counted((undone.len() - MAX_UNDONE) as u64, "more command")));
     }
@@ -304,25 +340,39 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
         let more = if lists_all { "" } else { " (check --all also lists the unchecked ones)" };
         out.lead(&format!("every checked invariant holds{more}"));
     }
-    report.violations.iter().for_each(|violation| out.error(violation));
+    for violation in &report.violations {
+        out.error(violation);
+    }
+
     if lists_all {
         let counts = report.checked.iter().map(|(name, count)| format!("{name} {}", grouped(*count)));
-        flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)).iter().for_each(|line| out.dim(line));
+        for line in flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)) {
+            out.dim(&line);
+        }
         out.dim("not checked here, only by kvsim simulate:");
-        report.unchecked.iter().for_each(|(name, what)| out.dim(&format!("  {name}: {what}")));
+        for (name, what) in &report.unchecked {
+            out.dim(&format!("  {name}: {what}"));
+        }
     }
 }
 
 fn help_text(out: &mut TextWriter, subject: help::HelpSubject) {
-    help::text(subject, out.style.width).iter().for_each(|line| out.line(line));
+    for line in help::text(subject, out.style.width) {
+        out.line(&line);
+    }
+    // Only live nodes run by the wall clock, and they lack some commands.
     if out.base == TimeBase::Wall {
-        help::simulated_only(subject, out.style.width).iter().for_each(|line| out.line(line));
+        for line in help::simulated_only(subject, out.style.width) {
+            out.line(&line);
+        }
     }
 }
 
 /// Writes a row for each item, then their number.
 fn list<T>(out: &mut TextWriter, items: &[T], noun: &str, row: impl Fn(&T) -> String) {
-    items.iter().for_each(|item| out.row(&row(item)));
+    for item in items {
+        out.row(&row(item));
+    }
     out.dim(&counted(items.len() as u64, noun));
 }
 

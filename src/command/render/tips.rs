@@ -47,6 +47,7 @@ fn of_put(report: &WriteReport) -> Option<Tip> {
     if !is_healthy || report.acks.len() >= report.replicas.len() {
         return None;
     }
+
     let text = format!(
         "{primary} is the first of this key's {} replicas. The put was sent to all of them, and returned when {} had \
          stored it.",

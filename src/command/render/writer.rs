@@ -94,7 +94,9 @@ impl TextWriter {
 
     /// Adds a dim line for each note.
     pub(super) fn notes(&mut self, notes: &[String]) {
-        notes.iter().for_each(|note| self.dim(&with_prefix("note: ", note)));
+        for note in notes {
+            self.dim(&with_prefix("note: ", note));
+        }
     }
 
     /// Adds a table without borders. The first `labels` columns are aligned left, the others right.
@@ -112,7 +114,9 @@ impl TextWriter {
         while self.style.terminal && widths.len() > MIN_COLUMNS && total(&widths) > self.style.width {
             widths.pop();
         }
+
         for row in &rows {
+            // `zip` leaves out the columns whose widths were removed.
             let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
                 pad_str(cell, *width, if column < labels { Alignment::Left } else { Alignment::Right }, None)
             });
@@ -126,7 +130,9 @@ impl TextWriter {
     fn sentence(&mut self, style: Style, text: &str) {
         let text = escape::escaped(text.as_bytes());
         if self.style.terminal {
-            fold(&text, self.style.width, 0).into_iter().for_each(|line| self.styled(style, line));
+            for line in fold(&text, self.style.width, 0) {
+                self.styled(style, line);
+            }
         } else {
             self.styled(style, text);
         }
@@ -148,11 +154,18 @@ pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut rest = text.to_owned();
     while let Some((end, c)) = rest.char_indices().nth(width) {
+        // The first character beyond the width is included: if it is a space, the line is exactly full.
         let start = rest.get(..end + c.len_utf8()).unwrap_or_default();
         let mut spaces = start.rmatch_indices(' ').map(|(at, _)| at);
-        let Some(at) = spaces.find(|at| !rest[at + 1..].starts_with('%')).filter(|at| *at > indent) else { break };
+        let Some(at) = spaces.find(|at| !rest[at + 1..].starts_with('%')) else { break };
+        // A break within the indent would not shorten the rest, and the loop would never end.
+        if at <= indent {
+            break;
+        }
+
         let tail = rest.split_off(at);
-        lines.push(std::mem::replace(&mut rest, " ".repeat(indent) + tail.trim_start()));
+        lines.push(rest);
+        rest = " ".repeat(indent) + tail.trim_start();
     }
     lines.push(rest);
     lines
@@ -162,10 +175,14 @@ pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
 ///
 /// The lines after the first are indented by the length of the prefix.
 pub fn flow(prefix: &str, items: impl IntoIterator<Item: AsRef<str>>, separator: &str, width: usize) -> Vec<String> {
-    let (mut lines, mut line, end) = (Vec::new(), prefix.to_owned(), separator.trim_end());
+    // A line that breaks ends with the separator, so each item must leave room for it.
+    let end = separator.trim_end();
+    let mut lines = Vec::new();
+    let mut line = prefix.to_owned();
     for (nth, item) in items.into_iter().enumerate() {
         if nth > 0 && line.len() + separator.len() + item.as_ref().len() + end.len() > width {
-            lines.push(std::mem::replace(&mut line, " ".repeat(prefix.len())) + end);
+            lines.push(line + end);
+            line = " ".repeat(prefix.len());
         } else if nth > 0 {
             line += separator;
         }
