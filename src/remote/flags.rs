@@ -23,18 +23,23 @@ pub struct ClientFlags {
 impl ClientFlags {
     /// Returns the address of the first peer that is named twice.
     pub fn duplicate_peer(&self) -> Option<&str> {
-        self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer)).map(|(_, it)| &*it.address)
+        let (_, duplicate) = self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer))?;
+        Some(duplicate.address.as_str())
     }
 }
 
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
 fn peer(text: &str) -> Result<NodeAddr, &'static str> {
+    // The port is behind the last colon: an IPv6 address has colons of its own.
     let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
     let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };
+
+    // Two spellings of one address must be equal, or a duplicate peer would go unnoticed.
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
     let is_here = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    Ok(NodeAddr { label: if is_here { port.to_string() } else { address.clone() }, address, identity: None })
+    let label = if is_here { port.to_string() } else { address.clone() };
+    Ok(NodeAddr { label, address, identity: None })
 }
 
 /// Returns true for a name, an IPv4 address, or an IPv6 address in brackets.

@@ -37,9 +37,13 @@ impl NodeRequest {
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
     pub fn send(&self, agent: &Agent, address: &str, node: Option<Identity>) -> Result<NodeResponse, ureq::Error> {
-        let request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
-        let request =
-            node.into_iter().flat_map(Identity::headers).fold(request, |it, (name, value)| it.header(name, value));
+        let mut request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
+        if let Some(node) = node {
+            for (name, value) in node.headers() {
+                request = request.header(name, value);
+            }
+        }
+
         let (head, mut body) = agent.run(request.body(&self.body)?)?.into_parts();
         let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
         Ok(NodeResponse { status: head.status.as_u16(), headers: head.headers, body })
@@ -63,7 +67,7 @@ impl NodeResponse {
         node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
     }
 
-    /// Returns the body as JSON; null if it is none.
+    /// Returns the body as JSON; null if it is not valid JSON.
     pub fn json(&self) -> Json {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
@@ -143,21 +147,37 @@ impl HttpClient {
 
     /// Sends all requests at once, each with its timeout. Returns the results in the order of the requests.
     pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
-        let (started, (sender, receiver), mut waiting) = (self.now(), channel(), Vec::new());
+        let started = self.now();
+        let (sender, receiver) = channel();
+        // The deadline of each request, and its result once that has arrived.
+        let mut waiting = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             waiting.push((started.plus(timeout), None));
-            let (sender, agent, node) = (sender.clone(), self.agent.clone(), node.clone());
+            let sender = sender.clone();
+            let agent = self.agent.clone();
+            let node = node.clone();
             if !self.is_interrupted() {
-                thread::spawn(move || drop(sender.send((index, send_with_retry(&agent, &node, &request)))));
+                thread::spawn(move || {
+                    let result = send_with_retry(&agent, &node, &request);
+                    // The receiver is gone after a timeout or Ctrl-C.
+                    let _ = sender.send((index, result));
+                });
             }
         }
-        while let Some(&(deadline, _)) = waiting.iter().filter(|(_, result)| result.is_none()).max_by_key(|it| it.0)
+
+        // The wait lasts until the latest deadline among the requests that have no result yet.
+        while let Some(deadline) =
+            waiting.iter().filter(|(_, result)| result.is_none()).map(|(deadline, _)| *deadline).max()
             && self.now() < deadline
             && !self.is_interrupted()
         {
+            // Ctrl-C only sets a flag and does not wake this thread, so each wait is short.
             let wait = Duration::from_micros(deadline.since(self.now()).min(INTERRUPT_CHECK).0);
-            receiver.recv_timeout(wait).into_iter().for_each(|(index, result)| waiting[index].1 = Some(result));
+            if let Ok((index, result)) = receiver.recv_timeout(wait) {
+                waiting[index].1 = Some(result);
+            }
         }
+
         let late =
             || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
         waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
@@ -172,6 +192,7 @@ fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Res
         Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => send(&new_agent()),
         response => response,
     };
+
     Err(match response {
         Ok(response) if response.is_from(node.identity) => return Ok(response),
         Ok(_) => NoResponse::OtherNode,

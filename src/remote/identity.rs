@@ -21,14 +21,22 @@ impl Identity {
     /// Returns the identity that the headers name, if they name a valid one.
     pub fn from_headers(headers: &HeaderMap) -> Option<Identity> {
         let text = |name| headers.get(name)?.to_str().ok();
+        // A missing header stands for any node. A malformed one must not, so it makes the identity invalid.
         let node = text(NODE).map(str::parse).transpose().ok()?;
         Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
     }
 
     /// Returns the headers that name this identity.
     pub fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
-        let cluster = HeaderValue::try_from(format!("{:016x}", self.cluster)).map(|digits| (CLUSTER, digits));
-        cluster.into_iter().chain(self.node.map(|node| (NODE, node.0.into()))).collect()
+        let mut headers = Vec::new();
+        // Hexadecimal digits are always a valid value.
+        if let Ok(digits) = HeaderValue::try_from(format!("{:016x}", self.cluster)) {
+            headers.push((CLUSTER, digits));
+        }
+        if let Some(node) = self.node {
+            headers.push((NODE, HeaderValue::from(node.0)));
+        }
+        headers
     }
 
     /// Returns true if a request for `wanted` is for this node.
@@ -53,8 +61,11 @@ pub fn is_node_address(address: &str) -> bool {
 
 /// Parses exactly 16 hexadecimal digits.
 fn cluster_number(text: &str) -> Option<u64> {
-    let is_whole = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    u64::from_str_radix(text, 16).ok().filter(|_| is_whole)
+    // `from_str_radix` alone would accept fewer digits, and a plus sign.
+    if text.len() != 16 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// Names the cluster, by 16 hexadecimal digits.

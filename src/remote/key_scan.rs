@@ -28,7 +28,8 @@ impl MergedKeys {
     }
 
     fn add(&mut self, node: &str, key: Vec<u8>, listed: (Version, bool)) {
-        *self.copies.entry(node.to_owned()).or_default() += u64::from(listed.1);
+        let (_, is_value) = listed;
+        *self.copies.entry(node.to_owned()).or_default() += u64::from(is_value);
         self.newest.entry(key).and_modify(|known| *known = listed.max(*known)).or_insert(listed);
     }
 }
@@ -36,7 +37,10 @@ impl MergedKeys {
 impl LiveClient {
     /// Lists the keys of one node, or of all that answer.
     pub(super) fn list(&mut self, label: Option<&str>) -> Result<MergedKeys, Error> {
-        let (nodes, mut merged, mut failures) = (self.select(label)?, MergedKeys::default(), Vec::new());
+        let nodes = self.select(label)?;
+        let mut merged = MergedKeys::default();
+        let mut failures = Vec::new();
+
         // Each node that has more to list, with the key after which it goes on.
         let mut cursors: Vec<(_, Option<Vec<u8>>)> = nodes.iter().map(|node| (node, None)).collect();
         while !cursors.is_empty() {
@@ -45,25 +49,38 @@ impl LiveClient {
                 (*node, NodeRequest::new("GET", &format!("/keys?limit={PAGE_KEYS}{after}")), self.timeout_for(node))
             });
             let responses = self.http.send_all(requests.collect());
+
             for ((node, after), response) in std::mem::take(&mut cursors).into_iter().zip(responses) {
-                let Ok(response) = response.map_err(|failure| failures.push((node, failure))) else { continue };
-                let page = response.into_json()?;
+                let page = match response {
+                    Ok(response) => response.into_json()?,
+                    Err(failure) => {
+                        failures.push((node, failure));
+                        continue;
+                    }
+                };
                 for item in items(&page, "keys") {
-                    if let Some((key, version)) =
-                        bytes(item, "key").zip(item["version"].as_str().and_then(parse_version))
+                    if let Some(key) = bytes(item, "key")
+                        && let Some(version) = item["version"].as_str().and_then(parse_version)
                     {
                         merged.add(&node.label, key, (version, item["value"] == true));
                     }
                 }
+
+                let next = bytes(&page, "next");
                 // A node that repeats its cursor would be read for ever.
-                cursors.extend(bytes(&page, "next").map(Some).filter(|next| *next != after).map(|next| (node, next)));
+                if next.is_some() && next != after {
+                    cursors.push((node, next));
+                }
             }
         }
+
         if self.http.is_interrupted() || failures.len() == nodes.len() {
             let each: Vec<String> = failures.iter().map(|(node, failure)| failure.describe(node)).collect();
             return Err(unanswered(each.join("; "), "start it again (kvsim node PORT)"));
         }
-        failures.iter().for_each(|(node, failure)| _ = self.observe(node, Some(failure)));
+        for (node, failure) in &failures {
+            self.observe(node, Some(failure));
+        }
         self.unlisted = failures.iter().map(|(node, _)| node.label.clone()).collect();
         Ok(merged)
     }

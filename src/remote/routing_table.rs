@@ -30,15 +30,25 @@ impl RoutingTable {
     /// Parses a node's page `/ring`. Returns `None` if it is invalid or has no members.
     pub fn read(page: &Json) -> Option<RoutingTable> {
         let copies = u8::try_from(page["copies"].as_u64()?).ok().filter(|copies| usize::from(*copies) <= MAX_COPIES)?;
-        let (mut members, mut addresses) = (Vec::new(), BTreeMap::new());
-        for member in page["members"].as_array().filter(|members| !members.is_empty())?.iter().take(MAX_NODES) {
+        let listed = page["members"].as_array().filter(|members| !members.is_empty())?;
+
+        let mut members = Vec::new();
+        let mut addresses = BTreeMap::new();
+        // The page comes from the network. Without the limits it could describe a ring too large to build.
+        for member in listed.iter().take(MAX_NODES) {
             let id = NodeId(u32::try_from(member["number"].as_u64()?).ok()?);
             let vnodes = u16::try_from(member["vnodes"].as_u64()?).ok().filter(|vnodes| *vnodes <= MAX_VNODES)?;
             members.push(Member { id, label: member["node"].as_str()?.into(), vnodes });
-            let address = member["address"].as_str().filter(|address| is_node_address(address));
-            addresses.extend(address.map(|address| (id, address.to_owned())));
+            // A member without a valid address stays on the ring, but gets no requests.
+            if let Some(address) = member["address"].as_str()
+                && is_node_address(address)
+            {
+                addresses.insert(id, address.to_owned());
+            }
         }
-        let (epoch, change) = (Epoch(page["epoch"].as_u64()?), page["ring_change"].as_str().map(str::to_owned));
+
+        let epoch = Epoch(page["epoch"].as_u64()?);
+        let change = page["ring_change"].as_str().map(str::to_owned);
         let ring = Ring::new(&members, copies);
         Some(RoutingTable { cluster: Some(cluster_of(page)?), epoch, copies, members, ring, change, addresses })
     }
@@ -83,7 +93,9 @@ impl RoutingTable {
 
     /// Returns the hash, the token and the preference list of a key.
     pub fn locate(&self, key: &Key) -> Placement {
-        let (hash, tokens) = (key.token(), || self.ring.tokens().map(|(token, _)| token));
+        let hash = key.token();
+        let tokens = || self.ring.tokens().map(|(token, _)| token);
+        // Behind the last token, the ring wraps around to the first.
         let token = tokens().find(|token| *token >= hash).or_else(|| tokens().next()).unwrap_or(hash).0;
         Placement { hash: hash.0, token, replicas: self.owners(key).map(|member| member.label.to_string()).collect() }
     }

@@ -50,40 +50,64 @@ enum WordRole {
 
 /// Returns the word at the end of `text`. Behind a space it is empty.
 pub fn word_at_end(text: &str) -> CursorWord<'_> {
-    // `words` has the finished words of the last statement.
-    let (mut words, mut start, mut quote, mut escaped) = (Vec::new(), None, None, false);
+    // The finished words of the last statement.
+    let mut words: Vec<&str> = Vec::new();
+    // The offset of the unfinished word.
+    let mut start: Option<usize> = None;
+    let mut quote: Option<char> = None;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         match quote {
             Some(_) if escaped => escaped = false,
-            Some(open) => (escaped, quote) = (c == '\\' && open == '"', quote.filter(|_| c != open)),
-            None if c == ';' || c == '\n' => (words, start) = (Vec::new(), None),
-            None if c.is_whitespace() => words.extend(start.take().map(|start| &text[start..at])),
-            None => {
-                quote = Some(c).filter(|c| matches!(c, '"' | '\'') && start.is_none());
-                start = start.or(Some(at));
+            Some(open) if c == open => quote = None,
+            // Only double quotes have escapes.
+            Some(open) => escaped = c == '\\' && open == '"',
+            None if c == ';' || c == '\n' => {
+                words = Vec::new();
+                start = None;
             }
+            None if c.is_whitespace() => {
+                if let Some(start) = start.take() {
+                    words.push(&text[start..at]);
+                }
+            }
+            None if start.is_none() => {
+                start = Some(at);
+                if matches!(c, '"' | '\'') {
+                    quote = Some(c);
+                }
+            }
+            None => {}
         }
     }
+
     let start = start.unwrap_or(text.len());
     let word = &text[start..];
-    let role = match words.split_first() {
-        _ if quote.is_some() => WordRole::Nothing,
-        None => WordRole::Command,
-        Some((name, before)) => grammar::find(name).map_or(WordRole::Nothing, |spec| role_in(spec, before, word)),
+    let role = if quote.is_some() {
+        WordRole::Nothing
+    } else if let Some((name, before)) = words.split_first() {
+        grammar::find(name).map_or(WordRole::Nothing, |spec| role_in(spec, before, word))
+    } else {
+        WordRole::Command
     };
     CursorWord { start, word, role }
 }
 
 /// Returns the role of `word` in a command, after the arguments and flags `before` it.
 fn role_in(spec: &'static Spec, before: &[&str], word: &str) -> WordRole {
-    let (mut index, mut awaited_value) = (0, None);
+    let mut index = 0;
+    let mut awaited_value = None;
     for word in before {
-        match spec.flag(word) {
-            _ if awaited_value.is_some() => awaited_value = None,
-            Some(flag) => awaited_value = flag.value,
-            None => index += 1,
+        if awaited_value.is_some() {
+            // The value of a flag does not count as an argument.
+            awaited_value = None;
+        } else if let Some(flag) = spec.flag(word) {
+            awaited_value = flag.value;
+        } else {
+            index += 1;
         }
     }
+
     match awaited_value {
         Some(value) => WordRole::FlagValue(value.kind),
         None if word.starts_with('-') => WordRole::Flag(spec),
@@ -119,6 +143,8 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::DiskState)) => ["full", "slow", "failing", "ok"].map(str::to_owned).into(),
             _ => Vec::new(),
         };
+
+        // Keys that differ only in case are different keys.
         let is_key = self.kind() == Some(ArgKind::Key);
         let matches = |start: &str| start == self.word || !is_key && start.eq_ignore_ascii_case(self.word);
         all.into_iter().filter(|candidate| candidate.get(..self.word.len()).is_some_and(matches)).collect()
@@ -127,8 +153,13 @@ impl CursorWord<'_> {
     /// Returns the names of the remaining arguments, if the cursor is behind a space.
     pub fn hint(&self) -> Option<String> {
         let WordRole::Argument { spec, index } = self.role else { return None };
-        let rest = spec.arguments.get(index..).filter(|rest| self.word.is_empty() && !rest.is_empty())?;
-        let names = rest.iter().map(|it| if it.optional { format!("[{}]", it.name) } else { it.name.to_owned() });
+        let rest = spec.arguments.get(index..)?;
+        if !self.word.is_empty() || rest.is_empty() {
+            return None;
+        }
+        let names = rest
+            .iter()
+            .map(|argument| if argument.optional { format!("[{}]", argument.name) } else { argument.name.to_owned() });
         Some(names.collect::<Vec<_>>().join(" "))
     }
 }

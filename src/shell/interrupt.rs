@@ -22,15 +22,20 @@ impl CtrlC {
     /// Installs the signal handler. It also sends to `waker`, to end a script's wait for its next line.
     pub fn listen(waker: Option<SyncSender<NextLine>>) -> CtrlC {
         let interrupt = CtrlC::default();
-        let (flag, mut repeats) = (interrupt.flag(), 0);
+        let flag = interrupt.flag();
+        let mut repeats = 0;
+
         // This fails if the calling program has a handler already. That one stays.
         let _ = ctrlc::set_handler(move || {
+            // The flag is cleared before each typed line, so the count starts again with it.
             repeats = if flag.swap(true, Ordering::Relaxed) { repeats + 1 } else { 0 };
             if repeats >= MAX_REPEATS {
                 process::exit(SessionStatus::Interrupted as i32);
             }
-            // A full channel needs no message: the script checks the flag before it runs the waiting line.
-            let _ = waker.as_ref().map(|waker| waker.try_send(Some(Err(io::ErrorKind::Interrupted.into()))));
+            if let Some(waker) = &waker {
+                // A full channel needs no message: the script checks the flag before it runs the waiting line.
+                let _ = waker.try_send(Some(Err(io::ErrorKind::Interrupted.into())));
+            }
         });
         interrupt
     }

@@ -1,4 +1,5 @@
-//! The player of lessons and of the demo. A lesson has a cluster of its own; the session's cluster waits until the lesson is left.
+//! The player of lessons and of the demo. A lesson has a cluster of its own; the session's cluster waits until the
+//! lesson is left.
 //!
 //! A lesson plays its steps up to a question or an exercise, and then the session reads lines as always. So it works in
 //! the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits within a chapter.
@@ -63,8 +64,10 @@ impl OpenLesson {
     }
 
     fn help(&self) -> &'static str {
+        if self.is_demo {
+            return "";
+        }
         match self.step() {
-            _ if self.is_demo => "",
             Some(Step::Question(_)) => "[type a letter; or next, leave]",
             Some(_) => "[type commands; or hint, again, solution, next, leave]",
             None if self.has_next_chapter() => "[end of the lesson: try more commands; or next, again, leave]",
@@ -78,7 +81,10 @@ pub fn find(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok((read_chapters(Path::new(name), is_trusted)?, None));
     }
-    let (lessons, number) = (demo::lessons(), name.parse().unwrap_or(usize::MAX));
+
+    let lessons = demo::lessons();
+    // Digits fail to parse only if the number is too large, and the range check reports that.
+    let number = name.parse().unwrap_or(usize::MAX);
     check_range("the number of a lesson", number, lessons.len())?;
     Ok((lessons, Some(number - 1)))
 }
@@ -98,9 +104,9 @@ pub fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(
 
 /// Returns the list of the built-in lessons.
 pub fn list() -> Response {
-    Response::Demonstrated(
-        demo::titles(&demo::lessons()).chain(["type lesson 1 to start the first".to_owned()]).collect(),
-    )
+    let mut lines: Vec<String> = demo::titles(&demo::lessons()).collect();
+    lines.push("type lesson 1 to start the first".to_owned());
+    Response::Demonstrated(lines)
 }
 
 impl Session {
@@ -126,13 +132,21 @@ impl Session {
         let mut number = only.unwrap_or(1);
         loop {
             self.open_chapter(Rc::clone(chapters), number - 1, seed, true)?;
+            if only.is_some() || number == chapters.len() {
+                return Ok(());
+            }
+
             number = loop {
-                match if only.is_some() || number == chapters.len() { NextChapter::End } else { next() } {
+                match next() {
                     NextChapter::Forward => break number + 1,
                     NextChapter::Back => break (number - 1).max(1),
                     NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
                     NextChapter::End => return Ok(()),
-                    _ => demo::titles(chapters).try_for_each(|line| self.print(&line))?,
+                    NextChapter::List | NextChapter::Chapter(_) => {
+                        for line in demo::titles(chapters) {
+                            self.print(&line)?;
+                        }
+                    }
                 }
             };
         }
@@ -145,23 +159,34 @@ impl Session {
         seed: u64,
         is_demo: bool,
     ) -> Result<(), CommandError> {
-        let (title, kind) = (chapters[chapter].title.clone(), if is_demo { "" } else { "Lesson " });
+        let title = chapters[chapter].title.clone();
+        let kind = if is_demo { "" } else { "Lesson " };
         self.print(&format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()))?;
+
         let first = demo::first_on_cluster(&chapters, chapter);
+        let continues = first < chapter;
         let is_before = |open: &OpenLesson| Rc::ptr_eq(&open.chapters, &chapters) && open.chapter + 1 == chapter;
-        if first < chapter && self.lesson.as_ref().is_some_and(is_before) {
+        if continues && self.lesson.as_ref().is_some_and(is_before) {
+            // The chapter was written for the cluster as the previous one left it, without the user's later commands.
             self.return_to_checkpoint()?;
         } else {
             self.open_cluster(Rc::clone(&chapters), first, seed, is_demo)?;
             self.last_key = None;
+            // The chapter needs the state that the earlier chapters on its cluster leave behind.
             for step in chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps) {
-                step.commands().iter().try_for_each(|line| self.run_line(line, true))?;
+                for line in step.commands() {
+                    self.run_line(line, true)?;
+                }
             }
         }
-        if let (Some(lesson), Some(simulated)) =
-            (self.lesson.as_mut().filter(|_| first < chapter), self.subject.simulated())
+
+        if continues
+            && let Some(lesson) = &mut self.lesson
+            && let Some(simulated) = self.subject.simulated()
         {
-            (lesson.chapter, lesson.step) = (chapter, 0);
+            lesson.chapter = chapter;
+            lesson.step = 0;
+            // The recording has the title of the cluster's first chapter, so this title becomes a paragraph.
             simulated.record_step(&Step::Say(title));
         }
         self.play(0)
@@ -172,6 +197,8 @@ impl Session {
         let (mut simulated, _) = SimSession::open(chapters[chapter].config(seed), Backing::Memory)?;
         simulated.set_interrupt(&self.interrupt);
         simulated.title.clone_from(&chapters[chapter].title);
+
+        // An open lesson is left first, or its cluster would be kept as the session's own.
         self.leave_lesson();
         if let Subject::Simulated(own_cluster) = &mut self.subject {
             let baseline = Baseline::of(&simulated.cluster);
@@ -183,6 +210,7 @@ impl Session {
 
     pub fn leave_lesson(&mut self) {
         if let Some(OpenLesson { mut own_cluster, .. }) = self.lesson.take() {
+            // The session may have got another flag while this cluster was set aside.
             own_cluster.set_interrupt(&self.interrupt);
             self.subject = Subject::Simulated(own_cluster);
         }
@@ -191,8 +219,12 @@ impl Session {
     /// Skips `forward` steps, and plays on until a step waits for the user.
     fn play(&mut self, mut forward: usize) -> Result<(), CommandError> {
         while let (Some(lesson), Some(simulated)) = (&mut self.lesson, self.subject.simulated()) {
-            lesson.step += mem::replace(&mut forward, 1);
-            let (Some(step), is_demo) = (lesson.step().cloned(), lesson.is_demo) else { break };
+            lesson.step += forward;
+            forward = 1;
+            let Some(step) = lesson.step().cloned() else { break };
+            let is_demo = lesson.is_demo;
+
+            // The counters in a goal count from the start of the exercise.
             if let Step::Exercise(_) = step {
                 lesson.baseline = Baseline::of(&simulated.cluster);
             }
@@ -200,6 +232,7 @@ impl Session {
                 Step::Type(line, is_quiet) => self.type_line(line, *is_quiet)?,
                 step => self.show(step)?,
             }
+
             match step {
                 Step::Question(_) | Step::Exercise(_) if is_demo => {
                     self.say("[kvsim lesson FILE waits for your answer here]")?;
@@ -211,7 +244,11 @@ impl Session {
                 _ => {}
             }
         }
-        self.subject.simulated().into_iter().for_each(SimSession::set_checkpoint);
+
+        // The user must not undo the lesson's own commands: the following steps depend on them.
+        if let Some(simulated) = self.subject.simulated() {
+            simulated.set_checkpoint();
+        }
         self.print(self.lesson.as_ref().map_or("", OpenLesson::help))
     }
 
@@ -222,19 +259,26 @@ impl Session {
 
     fn run_line(&mut self, line: &str, is_quiet: bool) -> Result<(), CommandError> {
         let Some(lesson) = &self.lesson else { return Ok(()) };
-        let (access, is_demo) = (lesson.chapters[lesson.chapter].access.clone(), lesson.is_demo);
+        let access = lesson.chapters[lesson.chapter].access.clone();
+        let is_demo = lesson.is_demo;
         let context = LineContext { origin: LineOrigin::Lesson, access: Some(&access), is_quiet, ..Default::default() };
-        self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = true);
+
+        // A saved script marks these lines, so that they do not count as the student's answer.
+        if let Some(simulated) = self.subject.simulated() {
+            simulated.script.is_lesson_typing = true;
+        }
         let flow = self.run(line.as_bytes(), context);
-        self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = false);
+        if let Some(simulated) = self.subject.simulated() {
+            simulated.script.is_lesson_typing = false;
+        }
+
         if flow? == Flow::Interrupted {
             self.leave_lesson();
+            if is_demo {
+                return Err(demo::stopped("demo"));
+            }
             let holds = ": you are back at your own cluster".into();
-            return Err(if is_demo {
-                demo::stopped("demo")
-            } else {
-                CommandError::Stopped { command: "lesson", holds }
-            });
+            return Err(CommandError::Stopped { command: "lesson", holds });
         }
         Ok(())
     }
@@ -252,9 +296,14 @@ impl Session {
             _ => {
                 let Step::Question(QuizQuestion { choices, .. }) = step? else { return None };
                 let text_only = text.trim_end_matches('.');
-                let choice = choices.iter().position(|it| it.trim_end_matches('.').eq_ignore_ascii_case(text_only));
-                // Another number could mean a choice's position, so it only brings the request for a letter.
-                LessonInput::Choice(choice.or(text.parse::<u64>().ok().map(|_| usize::MAX))?)
+                let choice =
+                    choices.iter().position(|choice| choice.trim_end_matches('.').eq_ignore_ascii_case(text_only));
+                match choice {
+                    Some(at) => LessonInput::Choice(at),
+                    // Another number could mean a choice's position, so it only brings the request for a letter.
+                    None if text.parse::<u64>().is_ok() => LessonInput::Choice(usize::MAX),
+                    None => return None,
+                }
             }
         })
     }
@@ -262,7 +311,10 @@ impl Session {
     pub fn on_lesson_input(&mut self, input: LessonInput) -> Result<(), CommandError> {
         use LessonInput::{Again, Choice, Hint, Leave, Next, Solution};
         let Some(lesson) = &self.lesson else { return Ok(()) };
-        let (chapters, chapter, seed) = (Rc::clone(&lesson.chapters), lesson.chapter, lesson.seed);
+        let chapters = Rc::clone(&lesson.chapters);
+        let chapter = lesson.chapter;
+        let seed = lesson.seed;
+
         match (input, chapters[chapter].steps.get(lesson.step)) {
             (Choice(at), Some(Step::Question(question))) if at < question.choices.len() => {
                 self.reveal(question, Some(at))
@@ -283,6 +335,7 @@ impl Session {
                 self.say("This exercise has no solution text.")
             }
             (Solution, Some(Step::Exercise(exercise))) => {
+                // The solution was written for the cluster as it was when the exercise began.
                 self.return_to_checkpoint()?;
                 self.play_solution(&exercise.solution)?;
                 self.check_exercise()
@@ -305,7 +358,10 @@ impl Session {
 
     /// Types the lesson's own solution, and warns if that does not solve the exercise.
     fn play_solution(&mut self, solution: &[String]) -> Result<(), CommandError> {
-        solution.iter().try_for_each(|line| self.type_line(line, false))?;
+        for line in solution {
+            self.type_line(line, false)?;
+        }
+
         let missing = self.unmet_goals().join(", ");
         if !missing.is_empty() {
             self.say(&format!("{MISSES_GOAL}: {missing}"))?;
@@ -333,13 +389,14 @@ impl Session {
 
     fn unmet_goals(&self) -> Vec<String> {
         let (Some(lesson), Subject::Simulated(simulated)) = (&self.lesson, &self.subject) else { return Vec::new() };
-        let goals = self.exercise().into_iter().flat_map(|exercise| &exercise.goals);
-        goals.filter_map(|goal| goal.unmet(&simulated.cluster, &lesson.baseline)).collect()
+        let Some(exercise) = self.exercise() else { return Vec::new() };
+        exercise.goals.iter().filter_map(|goal| goal.unmet(&simulated.cluster, &lesson.baseline)).collect()
     }
 
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are always allowed.
     pub fn check_exercise_allows(&self, ParsedCommand { spec, command, .. }: &ParsedCommand) -> Result<(), UsageError> {
         let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
+        // `explain` really runs the request, so it counts as that command.
         let name = match command {
             Command::ExplainPut { .. } => "put",
             Command::ExplainGet { .. } => "get",
@@ -349,6 +406,7 @@ impl Session {
         if allowed.is_empty() || allowed.contains(&name) || always.contains(&name) || is_inspection(command) {
             return Ok(());
         }
+
         let instead = format!("use only {}, or type again to start over", allowed.join(", "));
         Err(UsageError::NotHere { command: name, place: "this exercise", instead })
     }
@@ -358,7 +416,11 @@ impl Session {
         if self.exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
         }
-        self.subject.simulated().into_iter().for_each(SimSession::stop_time);
+
+        // In the browser, time may be running. Its `advance` must be logged before the lesson's next command.
+        if let Some(simulated) = self.subject.simulated() {
+            simulated.stop_time();
+        }
         self.show(&Step::Conclude("Solved.".to_owned()))?;
         self.play(1)
     }
@@ -375,6 +437,8 @@ impl Session {
     /// Returns the verdict on the commands that were run as an answer to `chapters`.
     pub fn mark(&mut self, chapters: &[Chapter]) -> Result<Response, CommandError> {
         self.skip_to_exercise()?;
+
+        // The answer has stopped at its first unsolved exercise, so all exercises before this step are solved.
         let (chapter, step) = self.lesson.as_ref().map_or((0, 0), |lesson| (lesson.chapter, lesson.step));
         let count = |steps: &[Step]| steps.iter().filter(|step| matches!(step, Step::Exercise(_))).count();
         let total = |chapters: &[Chapter]| chapters.iter().map(|chapter| count(&chapter.steps)).sum::<usize>();
@@ -390,7 +454,8 @@ impl Session {
         seed: u64,
         notes: &mut Printer,
     ) -> Result<Option<SessionExport>, CommandError> {
-        let (mut exported, mut missed): (Option<SessionExport>, _) = (None, Vec::new());
+        let mut exported: Option<SessionExport> = None;
+        let mut missed = Vec::new();
         for chapter in 0..all.len() {
             self.open_lesson(Rc::clone(all), chapter, seed)?;
             while let Some(step) = self.lesson.as_ref().and_then(|lesson| all[chapter].steps.get(lesson.step)) {
@@ -405,16 +470,20 @@ impl Session {
                 }
                 self.play(1)?;
             }
+
             // Chapters on one cluster make one recording.
-            let goes_on = all.get(chapter + 1).is_some_and(|next| next.continues);
-            let simulated = self.subject.simulated().filter(|_| !goes_on);
-            let Some(mut export) = simulated.map(|simulated| simulated.export()) else { continue };
+            if all.get(chapter + 1).is_some_and(|next| next.continues) {
+                continue;
+            }
+            let Some(simulated) = self.subject.simulated() else { continue };
+            let mut export = simulated.export();
             if let Some(earlier) = exported {
                 export.recordings.splice(..0, earlier.recordings);
                 export.script = Err("each chapter has its own cluster, and a script has one");
             }
             exported = Some(export);
         }
+
         for goal in missed {
             notes.notice(&format!("{MISSES_GOAL}: {goal}"));
         }
@@ -427,8 +496,13 @@ impl Session {
 
     /// Records and prints a step.
     fn show(&mut self, step: &Step) -> Result<(), CommandError> {
-        self.subject.simulated().into_iter().for_each(|simulated| simulated.record_step(step));
-        step.paragraphs().iter().try_for_each(|paragraph| self.print(paragraph))
+        if let Some(simulated) = self.subject.simulated() {
+            simulated.record_step(step);
+        }
+        for paragraph in step.paragraphs() {
+            self.print(&paragraph)?;
+        }
+        Ok(())
     }
 
     fn print(&mut self, paragraph: &str) -> Result<(), CommandError> {

@@ -18,8 +18,11 @@ use crate::types::{Level, Levels};
 
 /// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
 pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ShellError> {
-    let (directory, SessionOptions { copies, vnodes, nodes, .. }) = (options.directory.as_deref(), options);
+    let SessionOptions { copies, vnodes, nodes, .. } = options;
+    let directory = options.directory.as_deref();
+    // The file of `--save` is checked now. At the end of the session, a wrong name would lose the recording.
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
+
     let locked = directory.map(LockedDir::lock).transpose().map_err(Error::from)?;
     let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
@@ -29,20 +32,29 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         new_uid: boot_id::random(),
     });
     let (simulated, opened) = SimSession::open(config, backing)?;
-    let (cluster, ids) = (&simulated.cluster, node_ids(&simulated.cluster));
-    if let (Some(asked), Some(path)) = (nodes.filter(|asked| *asked != ids.len()), directory) {
+
+    let cluster = &simulated.cluster;
+    let ids = node_ids(cluster);
+    // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no effect.
+    if let Some(asked) = *nodes
+        && asked != ids.len()
+        && let Some(path) = directory
+    {
         simulated.cluster.close()?;
         let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
         return Err(ShellError::Members(format!("--nodes {asked} contradicts {found}")));
     }
+
     let place = place(&opened, directory);
     if options.is_interactive() {
         output.greet(&banner(cluster, &ids, &place), &opened.notes, Some(suggestions(&ids)));
     } else {
         output.greet(&[opening(cluster, &place)], &opened.notes, None);
     }
+
     let mut session = Session::new(Subject::Simulated(simulated), output);
-    (session.save_at_end, session.data_dir) = (target, options.directory.clone());
+    session.save_at_end = target;
+    session.data_dir = options.directory.clone();
     session.trusts_scripts = options.trusts_scripts;
     Ok(session)
 }
@@ -59,18 +71,25 @@ fn opening(cluster: &Cluster, place: &str) -> String {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
         _ => format!("reads need {}, writes {}", need(read), need(write)),
     };
-    let (nodes, copies) = (plural(cluster.members().len(), "node"), plural(copies.into(), "replica"));
+    let nodes = plural(cluster.members().len(), "node");
+    let copies = plural(copies.into(), "replica");
     format!("{nodes}, {copies}, {needs}, virtual time, seed {seed}, {place}")
 }
 
 /// Returns the first lines of the prompt.
 fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
-    let (ClusterConfig { seed, levels: Levels { read, write }, .. }, replicas) = (cluster.config(), replicas(cluster));
+    let ClusterConfig { seed, levels: Levels { read, write }, .. } = cluster.config();
+    let replicas = replicas(cluster);
     let names = if nodes.is_empty() { String::new() } else { format!(": {}", first_names(nodes, MAX_NAMED_NODES)) };
-    let waits = match [read, write].map(|level| level.need(replicas)) {
-        [read, write] if read == write => format!("A read or a write waits for {read}"),
-        [read, write] => format!("A read waits for {read}, and a write for {write}"),
+
+    let read = read.need(replicas);
+    let write = write.need(replicas);
+    let waits = if read == write {
+        format!("A read or a write waits for {read}")
+    } else {
+        format!("A read waits for {read}, and a write for {write}")
     };
+
     vec![
         format!("A simulated key-value cluster of {}{names}", plural(nodes.len(), "node")),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
@@ -81,7 +100,8 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
 
 /// Returns the number of replicas that a key has now, or will have once there are nodes.
 fn replicas(cluster: &Cluster) -> usize {
-    let (nodes, copies) = (cluster.members().len(), usize::from(cluster.config().copies));
+    let nodes = cluster.members().len();
+    let copies = usize::from(cluster.config().copies);
     if nodes == 0 { copies } else { copies.min(nodes) }
 }
 

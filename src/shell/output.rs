@@ -36,14 +36,15 @@ pub struct Printer {
 impl Printer {
     /// Returns a printer to standard output and standard error. An `interactive` prompt in text uses only the first.
     pub fn standard(format: OutputFormat, interactive: bool) -> Printer {
-        let (notes, note_style): (Box<dyn Write>, _) = match interactive && format == OutputFormat::Text {
-            true => (Box::new(io::stdout()), stdout_style()),
-            false => (Box::new(io::stderr()), style_of(&io::stderr())),
+        let (notes, note_style): (Box<dyn Write>, _) = if interactive && format == OutputFormat::Text {
+            (Box::new(io::stdout()), stdout_style())
+        } else {
+            (Box::new(io::stderr()), style_of(&io::stderr()))
         };
         Printer { answer_style: stdout_style(), note_style, ..Printer::to(format, Box::new(io::stdout()), notes) }
     }
 
-    /// Returns a printer to two streams that are no terminals.
+    /// Returns a printer to two streams that are not terminals.
     pub fn to(format: OutputFormat, answers: Box<dyn Write>, notes: Box<dyn Write>) -> Printer {
         let style = TextStyle::default();
         Printer {
@@ -76,8 +77,11 @@ impl Printer {
         };
         self.answers.write_all(&bytes)?;
         self.answers.flush()?;
+
         if self.format == OutputFormat::Json {
-            response.notes().iter().for_each(|note| self.note(note));
+            for note in response.notes() {
+                self.note(note);
+            }
         }
         Ok(())
     }
@@ -116,10 +120,11 @@ impl Printer {
     /// Draws a progress bar on standard error, if that is a terminal. It never fails.
     pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
         let (done, total, text) = match milestone {
-            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
-            Milestone::Filled(written, all) => (written, all, [written, all].map(grouped)),
-            Milestone::Advanced(played, all) => (played.0, all.0, [played, all].map(clock)),
+            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [bytes(read), bytes(all)]),
+            Milestone::Filled(written, all) => (written, all, [grouped(written), grouped(all)]),
+            Milestone::Advanced(played, all) => (played.0, all.0, [clock(played), clock(all)]),
         };
+
         let style = || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or(ProgressStyle::default_bar());
         let bar = self.progress.get_or_insert_with(|| ProgressBar::new(total).with_style(style()));
         bar.set_message(text.join(" of "));
@@ -130,22 +135,34 @@ impl Printer {
 
     /// Removes the progress bar. Call it before writing to the streams directly.
     pub(super) fn end_progress(&mut self) {
-        self.progress.take().into_iter().for_each(|bar| bar.finish_and_clear());
+        if let Some(bar) = self.progress.take() {
+            bar.finish_and_clear();
+        }
     }
 
     /// Prints the first lines of a session: what it runs on, the notes, and for a person what to try.
     pub(super) fn greet(&mut self, opening: &[String], notes: &[String], suggestions: Option<String>) {
-        opening.iter().for_each(|line| self.notice(line));
-        notes.iter().for_each(|note| self.note(note));
+        for line in opening {
+            self.notice(line);
+        }
+        for note in notes {
+            self.note(note);
+        }
+
         let mut writer = TextWriter::new(fitted(self.note_style));
-        suggestions.iter().flat_map(|text| text.lines()).for_each(|line| writer.line(line));
+        if let Some(suggestions) = &suggestions {
+            for line in suggestions.lines() {
+                writer.line(line);
+            }
+        }
         self.write_note(&writer.into_bytes());
     }
 
     /// Prints the tip that goes with a response, unless one on its subject was printed before.
     pub(super) fn tip(&mut self, response: &Response) {
-        if let Some(tip) =
-            tip(response).filter(|tip| self.format == OutputFormat::Text && self.tips.insert(tip.subject))
+        if let Some(tip) = tip(response)
+            && self.format == OutputFormat::Text
+            && self.tips.insert(tip.subject)
         {
             self.notice(&format!("tip: {}", tip.text));
         }
@@ -183,6 +200,13 @@ fn style_of(stream: &(impl anstream::stream::RawStream + IsTerminal)) -> TextSty
 
 /// Returns `style` with the present width of the terminal, whose window may have been resized.
 fn fitted(style: TextStyle) -> TextStyle {
-    let size = || [Term::stdout(), Term::stderr()].iter().find_map(Term::size_checked);
-    style.terminal.then(size).flatten().map_or(style, |(_, columns)| TextStyle { width: columns.into(), ..style })
+    if !style.terminal {
+        return style;
+    }
+    // One of the two streams may be redirected, and then has no size.
+    let size = [Term::stdout(), Term::stderr()].iter().find_map(Term::size_checked);
+    match size {
+        Some((_, columns)) => TextStyle { width: columns.into(), ..style },
+        None => style,
+    }
 }

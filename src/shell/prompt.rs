@@ -50,9 +50,14 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
         .completion_type(CompletionType::List)
         .color_mode(if has_color { ColorMode::Enabled } else { ColorMode::Disabled })
         .build();
-    let (mut editor, mut paste, history) = (Editor::with_config(config.clone())?, Paste::default(), history_file());
-    // The prompt works without its history too.
-    let _ = history.as_ref().map(|path| editor.load_history(path));
+    let mut editor = Editor::with_config(config.clone())?;
+    let mut paste = Paste::default();
+    let history = history_file();
+    if let Some(path) = &history {
+        // The prompt works without its history too.
+        let _ = editor.load_history(path);
+    }
+
     loop {
         let waiting = MonotonicClock::start();
         editor.set_helper(Some(Helper { names: session.names(), files: FilenameCompleter::new(), has_color }));
@@ -67,17 +72,26 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
             }
             line => line?,
         };
+
         if io::stdin().is_terminal() && paste.is_output(&line, waiting.now()) {
             continue;
         }
-        if editor.add_history_entry(line.as_str())? {
-            let _ = history.as_ref().map(|path| editor.append_history(path));
+        if editor.add_history_entry(line.as_str())?
+            && let Some(path) = &history
+        {
+            // Each line is saved before it runs, since the program may be ended during the command.
+            let _ = editor.append_history(path);
         }
+
         // The session borrows the editor for its questions.
         session.editor = Some(LineEditor { editor, interrupt: session.interrupt.clone() });
         let flow = session.run_typed(typed_in(&line).as_bytes(), LineOrigin::User)?;
-        let Some(returned) = session.editor.take().filter(|_| flow != Flow::Exit) else { return Ok(Flow::Exit) };
+        let Some(returned) = session.editor.take() else { return Ok(Flow::Exit) };
         editor = returned.editor;
+        if flow == Flow::Exit {
+            return Ok(Flow::Exit);
+        }
+
         if session.interrupt.is_set() {
             // A new editor drops what the old one has read ahead.
             editor = Editor::with_history(config.clone(), mem::take(editor.history_mut()))?;
@@ -96,7 +110,8 @@ fn typed_in(text: &str) -> Cow<'_, str> {
             (Some(last), _) if split::is_open(last.as_bytes()) => last.extend(["\n", line]),
             // A prompt inside quotes is part of a value.
             (None, Some(_)) if split::is_open(before.as_bytes()) => break,
-            (_, command) => typed.extend(command.map(str::to_owned)),
+            (_, Some(command)) => typed.push(command.to_owned()),
+            (_, None) => {}
         }
     }
     if typed.is_empty() { text.into() } else { typed.join("\n").into() }
@@ -112,8 +127,11 @@ struct Paste {
 impl Paste {
     fn is_output(&mut self, line: &str, waited: Time) -> bool {
         let has_prompt = typed_in(line) != line;
+        // Several lines in one text are a marked paste, which is complete.
         let is_whole = line.contains('\n') && !self.is_open;
-        self.is_open = (has_prompt || line.starts_with("$ kvsim")) && !is_whole || self.is_open && waited < PASTE_GAP;
+        let begins = (has_prompt || line.starts_with("$ kvsim")) && !is_whole;
+        let continues = self.is_open && waited < PASTE_GAP;
+        self.is_open = begins || continues;
         self.is_open && !has_prompt
     }
 }
@@ -130,7 +148,10 @@ pub struct LineEditor {
 impl LineEditor {
     /// Returns an editor for questions outside the prompt, if there is a terminal.
     pub fn for_questions() -> Option<LineEditor> {
-        Some(LineEditor { editor: is_on_terminal().then(Editor::new)?.ok()?, interrupt: CtrlC::default() })
+        if !is_on_terminal() {
+            return None;
+        }
+        Some(LineEditor { editor: Editor::new().ok()?, interrupt: CtrlC::default() })
     }
 
     /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the running command.
@@ -138,6 +159,7 @@ impl LineEditor {
         // An answer is no command: it has no completion and no history.
         self.editor.set_helper(None);
         let answer = self.editor.readline(question);
+        // The editor reads Ctrl-C as a key, so no signal sets the flag.
         if let Err(ReadlineError::Interrupted) = answer {
             self.interrupt.set(true);
         }
@@ -175,12 +197,16 @@ pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
 /// Creates `$XDG_STATE_HOME/kvsim/history`, readable by its owner only. Returns `None` if that fails.
 fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let folder = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?.join("kvsim");
-    fs::create_dir_all(&folder).ok()?;
-    let (path, mut options) = (folder.join("history"), fs::OpenOptions::new());
+    let state_home = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
+    let directory = state_home.join("kvsim");
+    fs::create_dir_all(&directory).ok()?;
+
+    let path = directory.join("history");
+    let mut options = fs::OpenOptions::new();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     options.append(true).create(true).open(&path).ok()?;
+    // The mode above applies only to a new file.
     #[cfg(unix)]
     fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).ok()?;
     Some(path)
@@ -210,6 +236,7 @@ impl Completer for Helper {
         if matches!(word.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
             return self.files.complete(line, cursor, context);
         }
+
         let pair = |word: String| Pair { replacement: format!("{word} "), display: word };
         Ok((word.start, word.candidates(&self.names).into_iter().map(pair).collect()))
     }

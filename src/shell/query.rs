@@ -12,17 +12,28 @@ pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, S
     let target = SaveTarget::of_query(query, "kvsim", None, prompt::confirm)?;
     let mut output = Printer::standard(format, false);
     let interrupt = CtrlC::listen(None);
-    let findings = calculators::answer(query, None, interrupt.flag());
-    let findings = match findings.inspect_err(|error| output.failure(Some(query.spec.name), error, None)) {
+
+    let findings = match calculators::answer(query, None, interrupt.flag()) {
         Ok(findings) => findings,
-        Err(CommandError::Stopped { .. }) => return Ok(SessionStatus::Interrupted),
-        Err(CommandError::Usage(_)) => return Ok(SessionStatus::WrongArguments),
-        Err(_) => return Ok(SessionStatus::Failed),
+        Err(error) => {
+            output.failure(Some(query.spec.name), &error, None);
+            return Ok(match error {
+                CommandError::Stopped { .. } => SessionStatus::Interrupted,
+                CommandError::Usage(_) => SessionStatus::WrongArguments,
+                _ => SessionStatus::Failed,
+            });
+        }
     };
+
+    // Both are tried before either error is returned, so that one failure does not lose the findings.
     let saved = target.map(|target| target.write_findings(&findings));
     let response = Response::Findings(Box::new(findings));
     let printed = output.answer(query.spec.name, &response);
-    saved.transpose()?.iter().for_each(|saved| output.answer_as_note(saved));
+    if let Some(saved) = saved {
+        output.answer_as_note(&saved?);
+    }
+
+    // A reader that goes away, such as `head`, is not an error.
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(SessionStatus::of(response.ok())),

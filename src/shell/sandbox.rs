@@ -34,11 +34,12 @@ pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Resu
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
+
     let mut session = silent_session(options)?;
     session.output = Printer::standard(OutputFormat::Text, true);
     session.set_interrupt(CtrlC::listen(None));
     // One editor serves all questions, since it may have read the next answer already.
-    let mut editor = pauses.then(LineEditor::for_questions).flatten();
+    let mut editor = if pauses { LineEditor::for_questions() } else { None };
     match session.play_demo(&chapters.into(), only, options.config.seed, || prompt::next_chapter(editor.as_mut())) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
@@ -58,12 +59,14 @@ pub fn lesson(
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);
     }
+
     let mut session = silent_session(options)?;
     let Some(answer) = answer else {
         session.output = options.printer();
         session.open_lesson(chapters.into(), index.unwrap_or(0), LESSON_SEED)?;
         return super::run_to_the_end(session, options);
     };
+
     let chapters = Rc::from(select(chapters, index));
     session.open_lesson(Rc::clone(&chapters), 0, LESSON_SEED)?;
     if !session.skip_to_exercise()? {
@@ -71,8 +74,10 @@ pub fn lesson(
         let remedy = "kvsim guide lessons describes the format";
         return Err(file_error(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
     }
+
     let script = Script::open(answer, options.trusts_scripts)?;
     session.set_interrupt(CtrlC::listen(None));
+    // Standard output has only the verdict. The errors of the answer's commands still go to standard error.
     session.output = Printer::standard(options.format, false);
     session.output.answers = Box::new(io::sink());
     match script.run(&mut session, LineContext { origin: LineOrigin::Answer, ..LineContext::default() })? {
@@ -104,7 +109,8 @@ fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) 
     let target = SaveTarget::of_flag(path, None)?;
     let notes = &mut Printer::standard(OutputFormat::Text, false);
     let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed, notes)?;
-    export.map_or(Ok(SessionStatus::Done), |export| print("save", &target.write(export)?, options))
+    let Some(export) = export else { return Ok(SessionStatus::Done) };
+    print("save", &target.write(export)?, options)
 }
 
 fn silent_session(&SessionOptions { trusts_scripts, .. }: &SessionOptions) -> Result<Session, ShellError> {
@@ -124,13 +130,17 @@ pub fn demo_command(
     interrupt: &CtrlC,
     mut editor: Option<&mut LineEditor>,
 ) -> Result<Response, CommandError> {
-    let (chapters, only) = (demo::tour(), chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX)));
+    let chapters = demo::tour();
+    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
     check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
+
+    // Each chapter brings a cluster, so the demo's session needs no nodes of its own.
     let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;
     let mut session = Session::new(Subject::Simulated(empty), mem::replace(output, Printer::silent()));
     session.set_interrupt(interrupt.clone());
     let next = || prompt::next_chapter(editor.as_deref_mut());
     let played = session.play_demo(&chapters.into(), only, cluster.config().seed, next);
+    // The printer goes back to the caller after an error too.
     *output = session.output;
     played.map(|()| Response::Demonstrated(Vec::new()))
 }
@@ -148,8 +158,10 @@ pub fn benchmark(
     if let Some(ops) = ops {
         check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
     }
+
     output.end_progress();
-    let (settings, mut notes) = (benchmark_settings(ops, cluster, output.format), Vec::new());
+    let settings = benchmark_settings(ops, cluster, output.format);
+    let mut notes = Vec::new();
     let (style, out) = if is_prompt && output.format == OutputFormat::Text {
         (output.style(), &mut output.answers)
     } else {
@@ -159,7 +171,10 @@ pub fn benchmark(
     if interrupt.is_set() {
         return Err(demo::stopped("benchmark"));
     }
-    String::from_utf8_lossy(&notes).lines().for_each(|line| output.note(line));
+
+    for line in String::from_utf8_lossy(&notes).lines() {
+        output.note(line);
+    }
     ran.map(|_| Response::Benchmarked { ops }).map_err(|error| match error {
         BenchError::Store(error) => error.into(),
         BenchError::Output(error) => error.into(),
@@ -174,10 +189,13 @@ fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat)
     let flags =
         benchmark::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
     let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
+
     let ClusterConfig { copies, vnodes, sync, levels, seed, .. } = *cluster.config();
-    let nodes = Some(cluster.members().len()).filter(|nodes| (1..=MAX_NODES).contains(nodes)).unwrap_or(usual.nodes);
+    let members = cluster.members().len();
+    let nodes = if (1..=MAX_NODES).contains(&members) { members } else { usual.nodes };
     let format = if format == OutputFormat::Json { benchmark::Format::Json } else { benchmark::Format::Text };
     let settings = benchmark::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
+
     // A level that so few nodes cannot reach would measure nothing.
     if settings.validate().is_ok() { settings } else { benchmark::Settings { level: Default::default(), ..settings } }
 }

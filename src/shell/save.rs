@@ -36,10 +36,14 @@ impl SaveTarget {
                 "use the extension .html (a page), .kvsim (the commands), .jsonl (the events) or .svg (a picture)";
             return Err(not_written(path, "unknown file extension", endings));
         }
+
+        // A trial file finds the problem now, before the work whose result is to be saved.
         if let Err(error) = tempfile::tempfile_in(parent(path)) {
             let problem = format!("its directory cannot be written ({})", error.kind());
             return Err(not_written(path, &problem, "choose another directory"));
         }
+
+        // Unlike `exists`, this also sees a symbolic link whose target is missing.
         let exists = path.symlink_metadata().is_ok();
         if exists && !confirm(&format!("Overwrite {}? [y/N] ", escape::path(path))) {
             return Err(not_written(path, "the file exists", remedy));
@@ -66,11 +70,14 @@ impl SaveTarget {
             return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
         check_outside(path, data_dir)?;
+
         let mut words = vec![prompt.to_owned(), query.spec.name.to_owned()];
         words.extend(query.arguments.iter().map(|argument| escape::word(argument.as_bytes())));
         for (name, value) in query.flags.iter().filter(|(name, _)| !["--save", "--threads"].contains(name)) {
             words.push((*name).to_owned());
-            words.extend(query.spec.flag(name).and_then(|flag| flag.value).map(|_| escape::word(value.as_bytes())));
+            if query.spec.flag(name).is_some_and(|flag| flag.value.is_some()) {
+                words.push(escape::word(value.as_bytes()));
+            }
         }
         Ok(Some(SaveTarget { command: words.join(" "), ..SaveTarget::new(path, REMOVE_IT, confirm)? }))
     }
@@ -87,15 +94,14 @@ impl SaveTarget {
             }
             _ => {
                 let mut events = recordings.iter().flat_map(|recording| &recording.events).map(|timed| &timed.event);
-                let spoils =
-                    events.any(|it| matches!(it, RecordedEvent::Exercise { solution, .. } if !solution.is_empty()));
-                let note =
-                    spoils.then(|| "the page has the solutions; for homework, remove the `# solution:` lines".into());
-                self.write_text(
-                    &page::html(&PageData::Saved { recordings: &recordings }),
-                    OPEN_IT,
-                    Vec::from_iter(note),
-                )
+                let has_solutions = events
+                    .any(|event| matches!(event, RecordedEvent::Exercise { solution, .. } if !solution.is_empty()));
+                let mut notes = Vec::new();
+                if has_solutions {
+                    notes.push("the page has the solutions; for homework, remove the `# solution:` lines".to_owned());
+                }
+                let html = page::html(&PageData::Saved { recordings: &recordings });
+                self.write_text(&html, OPEN_IT, notes)
             }
         }
     }
@@ -116,6 +122,7 @@ impl SaveTarget {
     }
 
     fn write_atomically(&self, bytes: &[u8]) -> io::Result<()> {
+        // The rename would replace a symbolic link itself, and not the file that it points to.
         let path = resolved(&self.path);
         let mut file = temporary_beside(&path)?;
         match path.metadata() {
@@ -123,8 +130,11 @@ impl SaveTarget {
             Ok(_) => return Err(io::Error::other("it is not a regular file")),
             Err(_) => {}
         }
+
         file.as_file_mut().write_all(bytes)?;
+        // Sync before the rename, or a power loss could leave an incomplete file in place of the old one.
         file.as_file().sync_all()?;
+        // The user has not agreed to overwrite a file that has appeared since the check.
         let persisted = if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
         persisted.map(drop).map_err(|error| error.error)
     }

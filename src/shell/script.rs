@@ -36,11 +36,14 @@ impl Script {
             LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
                 let (sender, receiver) = sync_channel(LINES_AHEAD);
-                let (waker, input) = (sender.clone(), lines(BufReader::new(io::stdin())));
+                let waker = sender.clone();
+                let input = lines(BufReader::new(io::stdin()));
+                // The waker keeps the channel open, so the end of the input needs a message of its own.
                 thread::spawn(move || input.map(Some).chain([None]).try_for_each(|line| sender.send(line)));
                 ("standard input", Box::new(receiver.into_iter().map_while(|line| line)), Some(waker))
             }
         };
+
         // A pipe may bring a stranger's script. A terminal has the user's own lines, also without a prompt.
         let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
         let access = FileAccess::of_script(None, is_trusted || is_typed);
@@ -56,32 +59,46 @@ impl Script {
 
     /// Runs every line; with `bail`, up to the first error.
     pub fn run(self, session: &mut Session, context: LineContext) -> Result<Flow, CommandError> {
-        let (mut comments, mut chapters) = (String::new(), 0);
+        let mut comments = String::new();
+        let mut chapters: u64 = 0;
         for (number, line) in (1..).zip(self.lines) {
             let line = match line {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(session.stop_at(Some(number))),
                 line => line.map_err(|error| unreadable(&self.name, &error, number - 1))?,
             };
-            let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| number == 1).unwrap_or(&line);
+            let mut text = line.as_slice();
+            if number == 1 {
+                text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
+            }
+
+            // Comments are collected up to the next command, since a paragraph or a question takes several lines.
             let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
             if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
                 comments.extend([&String::from_utf8_lossy(text), "\n"]);
             } else {
                 record_comments(session, &mem::take(&mut comments), &self.access);
             }
+
+            // The lesson that marks an answer types these lines itself. They would run twice.
             if context.origin == LineOrigin::Answer && text.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
                 continue;
             }
-            chapters += u64::from(text.starts_with(b"# chapter:"));
-            if chapters == 2 && text.starts_with(b"# chapter:") {
-                session.output.note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
+            if text.starts_with(b"# chapter:") {
+                chapters += 1;
+                if chapters == 2 {
+                    session
+                        .output
+                        .note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
+                }
             }
+
             let flow =
                 session.run(text, LineContext { number: Some(number), access: Some(&self.access), ..context })?;
             if flow != Flow::Continue || (context.bail && session.failures > 0) {
                 return Ok(flow);
             }
         }
+
         record_comments(session, &comments, &self.access);
         Ok(Flow::Continue)
     }
@@ -91,7 +108,9 @@ impl Script {
 fn record_comments(session: &mut Session, comments: &str, access: &FileAccess) {
     let Some(simulated) = session.subject.simulated() else { return };
     for chapter in demo::read(comments, "", access).unwrap_or_default() {
-        chapter.steps.iter().for_each(|step| simulated.record_step(step));
+        for step in &chapter.steps {
+            simulated.record_step(step);
+        }
         if simulated.title.is_empty() {
             simulated.title = chapter.title;
         }
@@ -119,9 +138,12 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
     let mut read_line = move || {
         let mut line = Vec::new();
         let count = reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line)?;
-        if line.pop_if(|last| *last == b'\n').is_none() && count > MAX_LINE {
+        let has_end = line.pop_if(|last| *last == b'\n').is_some();
+        if !has_end && count > MAX_LINE {
+            // The rest of the line must not run as a command of its own.
+            let skipped = reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')?;
             // A device such as /dev/zero never ends its line.
-            if reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')? == MAX_SKIPPED {
+            if skipped == MAX_SKIPPED {
                 return Err(io::Error::other("a line is too long"));
             }
         }

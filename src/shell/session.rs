@@ -143,12 +143,15 @@ impl Session {
     ///
     /// Failed commands do not make an `interactive` session fail: the user has seen them.
     pub fn end(mut self, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
+        // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
         let closed = if let Subject::Simulated(simulated) = self.subject { simulated.cluster.close() } else { Ok(0) };
         if let (Ok(logs), Some(directory)) = (&closed, &self.data_dir) {
             self.output.notice(&format!("{} synced in {}", open::plural(*logs, "log"), escape::path(directory)));
         }
+
+        // A reader that goes away, such as `head`, ends the session quietly.
         let was_stopped = match ran {
             Err(ShellError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => false,
             ran => ran? == Flow::Interrupted,
@@ -174,8 +177,13 @@ impl Session {
         let context = LineContext { origin, ..LineContext::default() };
         self.interrupt.set(false);
         let flow = self.run(line, context)?;
-        let on_disk = self.subject.simulated().filter(|_| self.data_dir.is_some() && self.lesson.is_none());
-        if let Some(Err(error)) = on_disk.map(|simulated| simulated.cluster.sync_host()) {
+
+        // A lesson's cluster is in memory, and the session's own does not change while it is open.
+        let is_on_disk = self.data_dir.is_some() && self.lesson.is_none();
+        if is_on_disk
+            && let Some(simulated) = self.subject.simulated()
+            && let Err(error) = simulated.cluster.sync_host()
+        {
             self.fail(None, error.into(), context)?;
         }
         Ok(flow)
@@ -187,7 +195,8 @@ impl Session {
             Ok(statements) => statements,
             Err(error) => return self.refuse(&escape::abbreviated(line), None, error.into(), context),
         };
-        // `statements` has checked them all.
+
+        // `split::statements` has checked the whole line, so `flatten` drops no error.
         for statement in statements.flatten() {
             if self.interrupt.is_set() {
                 return Ok(self.stop_at(context.number));
@@ -213,6 +222,7 @@ impl Session {
             }
             _ => {}
         }
+
         let asks_for_help =
             matches!(context.origin, LineOrigin::User | LineOrigin::Page) && text.eq_ignore_ascii_case("help");
         let flow = match parse(statement) {
@@ -231,6 +241,7 @@ impl Session {
             }
             Ok(parsed) => self.run_command(parsed, text, context),
         }?;
+
         if asks_for_help {
             self.add_lesson_help()?;
         }
@@ -242,6 +253,7 @@ impl Session {
 
     fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {
         let origin = context.origin;
+        // `remove node2` would delete the key of that name, although the user may mean the node.
         if let Command::Delete { key, .. } = &parsed.command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
@@ -251,7 +263,9 @@ impl Session {
         if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command) {
             save::check_outside(path, self.data_dir.as_deref())?;
         }
-        let (name, instead) = (parsed.spec.name, "type it at the prompt in a terminal: kvsim");
+
+        let name = parsed.spec.name;
+        let instead = "type it at the prompt in a terminal: kvsim";
         let needs_terminal = needs_terminal(parsed);
         let (command, place) = match origin {
             LineOrigin::Page if parsed.opens_file() => {
@@ -278,14 +292,8 @@ impl Session {
     /// Executes a command that is allowed, records it and prints its answer.
     fn run_command(&mut self, mut parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
         let name = parsed.spec.name;
-        match &mut parsed.command {
-            Command::Ring { key: key @ None, .. } => key.clone_from(&self.last_key),
-            command => {
-                let key = command.keys().pop().filter(|key| Key::new(*key).is_ok());
-                self.last_key = key.map(<[u8]>::to_vec).or(self.last_key.take());
-            }
-        }
-        parsed.command.keys().into_iter().for_each(|key| self.names.use_key(key));
+        self.track_keys(&mut parsed.command);
+
         // The `--save` of a query is checked before its long work.
         let confirm = |question: &str| self.editor.as_mut().is_some_and(|editor| editor.confirm(question));
         let target = match &parsed.command {
@@ -296,25 +304,35 @@ impl Session {
             Ok(target) => target,
             Err(error) => return self.refuse(&text, Some(name), error, context),
         };
-        // The others say nothing about the cluster, or differ from run to run.
+
+        // The commands that are not recorded say nothing about the cluster, or differ from run to run.
         let is_recorded = name != "save" && !needs_terminal(&parsed);
-        if let Some(simulated) = self.subject.simulated().filter(|_| is_recorded) {
+        if is_recorded && let Some(simulated) = self.subject.simulated() {
             simulated.record_command(&text);
         }
+
         let stopwatch = self.is_timing.then(MonotonicClock::start);
         let Some(answer) = self.execute(parsed, text, context.origin).transpose() else { return Ok(Flow::Continue) };
-        match self.subject.simulated() {
-            Some(simulated) if context.is_quiet && !self.interrupt.is_set() => {
+        if let Some(simulated) = self.subject.simulated() {
+            // After Ctrl-C the answer is not hidden, since its error is what stops the lesson.
+            if context.is_quiet && !self.interrupt.is_set() {
+                // The report of clients that have ended would otherwise appear behind the next command.
                 drop(simulated.cluster.take_clients());
                 return Ok(Flow::Continue);
             }
-            Some(simulated) if is_recorded => simulated.record_answer(answer.as_ref()),
-            _ => {}
+            if is_recorded {
+                simulated.record_answer(answer.as_ref());
+            }
         }
+
         let flow = match answer {
             Ok(response) => {
-                self.failures += u64::from(!response.ok() && context.origin != LineOrigin::Lesson);
+                // A lesson shows failures on purpose.
+                if !response.ok() && context.origin != LineOrigin::Lesson {
+                    self.failures += 1;
+                }
                 self.output.answer(name, &response)?;
+                // Tips are only for lines that are typed at the prompt, outside a lesson.
                 if self.editor.is_some() && self.lesson.is_none() && context.number.is_none() {
                     self.output.tip(&response);
                 }
@@ -330,6 +348,7 @@ impl Session {
             }
             Err(error) => self.fail(Some(name), error, context)?,
         };
+
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
             Subject::Live(client) => client.take_notes().iter().for_each(|note| self.output.note(note)),
@@ -340,7 +359,21 @@ impl Session {
         Ok(flow)
     }
 
-    /// Executes a command. Returns `None` if the user declined it, or if it has printed its output itself.
+    /// Remembers the keys of a command for `ring` and for completion. A `ring` without a key gets the last one.
+    fn track_keys(&mut self, command: &mut Command) {
+        if let Command::Ring { key: key @ None, .. } = command {
+            key.clone_from(&self.last_key);
+        } else if let Some(key) = command.keys().pop()
+            && Key::new(key).is_ok()
+        {
+            self.last_key = Some(key.to_vec());
+        }
+        for key in command.keys() {
+            self.names.use_key(key);
+        }
+    }
+
+    /// Executes a command. Returns `None` if the user declined it.
     fn execute(
         &mut self,
         mut parsed: ParsedCommand,
@@ -348,7 +381,8 @@ impl Session {
         origin: LineOrigin,
     ) -> Result<Option<Response>, CommandError> {
         let Session { subject, output, interrupt, .. } = self;
-        let mut editor = self.editor.as_mut().filter(|_| origin == LineOrigin::User);
+        // Only the user's own lines may ask a question or read the history.
+        let mut editor = if origin == LineOrigin::User { self.editor.as_mut() } else { None };
         match (&mut parsed.command, &mut editor) {
             (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
             // Without a terminal to ask on, the command refuses itself.
@@ -361,10 +395,13 @@ impl Session {
                     output.notice("nothing was changed");
                     return Ok(None);
                 }
-                (*confirmed, text) = (true, "clear --data --yes".to_owned());
+                *confirmed = true;
+                // A saved script has nobody to ask, so it gets the confirmed form.
+                text = "clear --data --yes".to_owned();
             }
             _ => {}
         }
+
         let simulated = match subject {
             Subject::Simulated(simulated) => simulated,
             Subject::Live(client) => {
@@ -373,7 +410,9 @@ impl Session {
                     .map(Some);
             }
         };
-        let (cluster, is_prompt) = (&simulated.cluster, editor.is_some());
+
+        let cluster = &simulated.cluster;
+        let is_prompt = editor.is_some();
         Ok(Some(match parsed.command {
             Command::Lesson { .. } => lesson::list(),
             Command::Demo { chapter } => sandbox::demo_command(chapter, cluster, output, interrupt, editor)?,
@@ -394,7 +433,9 @@ impl Session {
 
     /// Runs `source FILE`. An `exit` in the file ends only the file.
     fn source(&mut self, path: &Path, context: LineContext) -> Result<Flow, CommandError> {
-        let (script, path) = (Script::open(path, self.trusts_scripts)?, save::resolved(path));
+        let script = Script::open(path, self.trusts_scripts)?;
+        // The resolved path reveals a cycle through another name of the same file.
+        let path = save::resolved(path);
         let name = &script.name;
         if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
             let problem =
@@ -404,6 +445,7 @@ impl Session {
         if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
         }
+
         self.sourcing.push(path);
         let flow = script.run(self, context);
         self.sourcing.pop();
@@ -427,13 +469,16 @@ impl Session {
 
     /// Prints and counts the error of the command `name`.
     fn fail(&mut self, name: Option<&str>, error: CommandError, context: LineContext) -> io::Result<Flow> {
-        match error {
-            CommandError::Output(error) => return Err(error),
-            _ if context.origin == LineOrigin::Lesson => self.output.expected_failure(name, &error)?,
-            _ => {
-                self.failures += 1;
-                self.output.failure(name, &error, context.number);
-            }
+        // The output has failed, and not the command. That ends the session.
+        if let CommandError::Output(error) = error {
+            return Err(error);
+        }
+
+        if context.origin == LineOrigin::Lesson {
+            self.output.expected_failure(name, &error)?;
+        } else {
+            self.failures += 1;
+            self.output.failure(name, &error, context.number);
         }
         Ok(if matches!(error, CommandError::Stopped { .. }) { Flow::Interrupted } else { Flow::Continue })
     }

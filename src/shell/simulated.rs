@@ -38,12 +38,20 @@ enum Picture {
 impl SimSession {
     /// Opens a cluster and starts to record it.
     pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Box<SimSession>, OpenReport), Error> {
+        // The undo log copies the files first, since opening the cluster may change them.
         let undo = UndoLog::new(config.clone(), &backing);
         let (mut cluster, opened) = Cluster::open(config, backing)?;
         cluster.start_recording();
         let script = ReplayScript::new(cluster.config(), cluster.members().len(), opened.is_new);
-        let (title, picture) = (String::new(), Picture::Ring(None));
-        Ok((Box::new(SimSession { cluster, undo, script, title, picture, running_since: None }), opened))
+        let session = SimSession {
+            cluster,
+            undo,
+            script,
+            title: String::new(),
+            picture: Picture::Ring(None),
+            running_since: None,
+        };
+        Ok((Box::new(session), opened))
     }
 
     pub fn set_interrupt(&mut self, interrupt: &CtrlC) {
@@ -58,14 +66,17 @@ impl SimSession {
         text: String,
         out: &mut Printer,
     ) -> Result<Response, CommandError> {
-        let (cluster, bar) = (&mut self.cluster, &mut |milestone| out.bar(milestone));
+        let cluster = &mut self.cluster;
+        let bar = &mut |milestone| out.bar(milestone);
         let undone = match parsed.command {
             Command::Back { count } => self.undo.back(cluster, count, bar)?,
             Command::GoTo { time } if time < cluster.now() => self.undo.go_to(cluster, time, bar)?,
             _ => return self.go_forward(parsed, &text, out),
         };
+
         self.picture = Picture::Ring(None);
         self.script.push(&text);
+        // The rewind has cut the transcript, and with it the record of this command.
         self.record_command(&text);
         Ok(Response::WentBack { undone, now: self.cluster.now() })
     }
@@ -77,6 +88,8 @@ impl SimSession {
             !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
         let before = self.cluster.event_hash();
         let answer = self.undo.execute(&mut self.cluster, text, command, &mut |at| out.progress(at, Response::Loaded));
+
+        // A command that failed stays in the script, unless it was refused without any effect.
         let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
         if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
             self.script.push(text);
@@ -88,6 +101,7 @@ impl SimSession {
                 self.script.caveats.insert(format!("'{text}' {need}"));
             }
         }
+
         self.picture = match &answer {
             Ok(Response::Ring { key, .. }) => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
@@ -136,6 +150,7 @@ impl SimSession {
             Ok(response) => (text::render(response, style), Vec::new()),
             Err(error) => (text::error(error, None, style), Vec::new()),
         };
+
         let whole = bytes.split(|byte| *byte == b'\n').map(escape::escaped).collect::<Vec<_>>().join("\n");
         let ok = answer.is_ok_and(Response::ok);
         self.cluster.narrate(|| RecordedEvent::Answer { text: cut(whole.trim_end()), ok, plots });
@@ -162,9 +177,11 @@ impl SimSession {
         }
         let since = *self.running_since.get_or_insert(self.cluster.now());
         self.cluster.advance_part(self.cluster.now().plus(duration));
+        // The recording has one `advance` for all calls, and its duration grows with each.
         self.cluster.amend_transcript(RecordedEvent::Command { text: self.advance_since(since) });
     }
 
+    /// Ends the time that [`SimSession::run_time`] has let pass, and logs it as one `advance`.
     pub fn stop_time(&mut self) {
         let Some(since) = self.running_since.take() else { return };
         let text = self.advance_since(since);
@@ -178,7 +195,8 @@ impl SimSession {
 
     /// Makes the present state the earliest that `back` and `goto` can reach.
     pub fn set_checkpoint(&mut self) {
-        (self.undo.checkpoint, self.script.checkpoint) = (self.undo.entries.len(), self.script.lines.len());
+        self.undo.checkpoint = self.undo.entries.len();
+        self.script.checkpoint = self.script.lines.len();
     }
 
     /// Undoes the commands since the checkpoint. Returns false if there are none.
@@ -216,34 +234,53 @@ impl ReplayScript {
         if config.levels != usual.levels {
             lines += &format!("consistency --read {} --write {}\n", read.name(), write.name());
         }
-        let flags = [
-            (config.sync != usual.sync).then(|| format!(" --sync {}", config.sync.name())),
-            (config.timeout != usual.timeout).then(|| format!(" --timeout {}us", config.timeout.0)),
-            (config.cache_entries != usual.cache_entries).then(|| format!(" --cache-entries {}", config.cache_entries)),
-            (config.max_value != usual.max_value).then(|| format!(" --max-value {}", config.max_value)),
-        ];
-        let flags: String = flags.into_iter().flatten().collect();
-        let recovered =
-            "the script lacks what the data directory held at the start, so it ends with another event hash";
-        let caveats = [
-            latency.contains("file:").then(|| format!("the script needs the file of{latency}")),
-            (!flags.is_empty()).then(|| format!("the script cannot hold these flags, so run it with them:{flags}")),
-            (!is_new).then(|| recovered.to_owned()),
-        ];
-        ReplayScript { lines, caveats: caveats.into_iter().flatten().collect(), ..ReplayScript::default() }
+
+        let mut flags = String::new();
+        if config.sync != usual.sync {
+            flags += &format!(" --sync {}", config.sync.name());
+        }
+        if config.timeout != usual.timeout {
+            flags += &format!(" --timeout {}us", config.timeout.0);
+        }
+        if config.cache_entries != usual.cache_entries {
+            flags += &format!(" --cache-entries {}", config.cache_entries);
+        }
+        if config.max_value != usual.max_value {
+            flags += &format!(" --max-value {}", config.max_value);
+        }
+
+        let mut caveats = BTreeSet::new();
+        if latency.contains("file:") {
+            caveats.insert(format!("the script needs the file of{latency}"));
+        }
+        if !flags.is_empty() {
+            caveats.insert(format!("the script cannot hold these flags, so run it with them:{flags}"));
+        }
+        if !is_new {
+            let recovered =
+                "the script lacks what the data directory held at the start, so it ends with another event hash";
+            caveats.insert(recovered.to_owned());
+        }
+        ReplayScript { lines, caveats, ..ReplayScript::default() }
     }
 
     fn push(&mut self, line: &str) {
-        self.lines.extend([line, if self.is_lesson_typing { TYPED_BY_LESSON } else { "" }, "\n"]);
+        self.lines.push_str(line);
+        if self.is_lesson_typing {
+            self.lines.push_str(TYPED_BY_LESSON);
+        }
+        self.lines.push('\n');
     }
 
     /// Returns the script and its caveats.
     fn finish(&self, event_hash: u64) -> (String, Vec<String>) {
         let notes: String = self.caveats.iter().map(|note| format!("# note: {note}\n")).collect();
-        (format!("{}{notes}# event hash {event_hash:016x}\n", self.lines), self.caveats.iter().cloned().collect())
+        let script = format!("{}{notes}# event hash {event_hash:016x}\n", self.lines);
+        (script, self.caveats.iter().cloned().collect())
     }
 }
 
+/// Shortens a text to [`MAX_RECORDED_BYTES`], and says how much is missing.
 fn cut(text: &str) -> String {
     match text.split_at(text.floor_char_boundary(MAX_RECORDED_BYTES)) {
         (all, "") => all.to_owned(),

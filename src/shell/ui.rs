@@ -9,7 +9,6 @@ use super::complete::{self, KnownNames};
 use super::demo;
 use super::lesson::{LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::simulated::SimSession;
 use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
 use crate::command::files;
 use crate::page::{self, LiveState, PageData};
@@ -23,7 +22,11 @@ use crate::types::clock::time::MonotonicClock;
 pub fn run_ui(options: &SessionOptions, port: u16, opens_browser: bool) -> Result<SessionStatus, ShellError> {
     let mut session = super::open::session(options, options.printer())?;
     let ran = serve(&mut session, &options.input, port, opens_browser);
-    session.subject.simulated().into_iter().for_each(SimSession::stop_time);
+
+    // Time may still be running. Its `advance` has to be in the script before the session is saved.
+    if let Some(simulated) = session.subject.simulated() {
+        simulated.stop_time();
+    }
     session.output = options.printer();
     session.end(ran, true)
 }
@@ -33,6 +36,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     let script_output = Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr()));
     let mut terminal = mem::replace(&mut session.output, script_output);
     session.set_interrupt(session.interrupt.clone());
+
     let names = Arc::new(Mutex::new(KnownNames::default()));
     let known = Arc::clone(&names);
     let complete = move |text: &str| {
@@ -49,6 +53,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     if session.save_at_end.is_some() {
         server.end_on_hangup()?;
     }
+
     if let LineSource::File(path) = input {
         // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.
         if path.is_file() && files::read_text(path).is_ok_and(|script| demo::is_lesson(&script)) {
@@ -57,6 +62,7 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
             Script::open(path, session.trusts_scripts)?.run(session, LineContext::default())?;
         }
     }
+    // From here on the page shows the answers, which it takes from the recording.
     session.output = Printer::silent();
 
     let publish = |session: &mut Session, speed| {
@@ -71,9 +77,12 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     let hint = if is_open { "this address opens in your browser" } else { "open this address in a browser" };
     terminal.notice(&format!("{hint}; Ctrl-C ends"));
 
-    let (clock, mut next_tick, mut speed) = (MonotonicClock::start(), Time(0), 0.0);
+    let clock = MonotonicClock::start();
+    let mut next_tick = Time(0);
+    let mut speed = 0.0;
     while !server.is_ending() {
-        match server.inputs.recv_timeout(Duration::from_micros(next_tick.since(clock.now()).0)) {
+        let until_tick = Duration::from_micros(next_tick.since(clock.now()).0);
+        match server.inputs.recv_timeout(until_tick) {
             Ok(input) => speed = on_input(session, input, speed)?,
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
@@ -81,7 +90,9 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
                 if speed == 0.0 {
                     continue;
                 }
-                run_time(session, Time((TICK.0 as f64 * speed).ceil() as u64), || clock.now() < next_tick)?;
+                // Rounded up, or time would stand still at a very low speed.
+                let duration = Time((TICK.0 as f64 * speed).ceil() as u64);
+                run_time(session, duration, || clock.now() < next_tick)?;
             }
         }
         publish(session, speed);
@@ -91,7 +102,11 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
 
 /// Handles an input of the page, and returns the speed of time from now on. Going back in time stops it.
 fn on_input(session: &mut Session, input: PageInput, speed: f64) -> Result<f64, ShellError> {
-    session.subject.simulated().into_iter().for_each(SimSession::stop_time);
+    // The time that has run so far must be logged as an `advance` before the next command is.
+    if let Some(simulated) = session.subject.simulated() {
+        simulated.stop_time();
+    }
+
     let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
     match input {
         PageInput::Speed(speed) => Ok(speed),
@@ -111,6 +126,7 @@ fn run_time(session: &mut Session, mut duration: Time, is_in_time: impl Fn() -> 
         simulated.run_time(duration.min(SLICE));
         duration = duration.since(SLICE);
     }
+
     simulated.report_ended_clients(&mut session.output)?;
     // An error can only say that the lesson was stopped, and the page shows that.
     drop(session.check_exercise());

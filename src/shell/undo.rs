@@ -62,15 +62,18 @@ pub struct UndoEntry {
 impl UndoEntry {
     /// Returns the entry of a command that has just ended on `cluster`.
     fn new(cluster: &Cluster, text: &str, command: Command, began: Time) -> UndoEntry {
-        let (hash, position) = (cluster.event_hash(), cluster.transcript_position());
+        let hash = cluster.event_hash();
+        let position = cluster.transcript_position();
         UndoEntry { text: text.to_owned(), command, file: None, stop: None, began, hash, position }
     }
 
     /// Returns the reason why the file that it loaded cannot be loaded again.
     fn changed_file(&self) -> Option<String> {
         let Command::Load { path, .. } = &self.command else { return None };
-        (self.file.is_none() || hash_of(path) != self.file)
-            .then(|| format!("{} has changed since it was loaded, or is a pipe", escape::path(path)))
+        if self.file.is_some() && hash_of(path) == self.file {
+            return None;
+        }
+        Some(format!("{} has changed since it was loaded, or is a pipe", escape::path(path)))
     }
 }
 
@@ -95,27 +98,36 @@ impl UndoLog {
         command: Command,
         progress: ProgressFn<'_>,
     ) -> Result<Response, CommandError> {
+        // After a failed rewrite, the next start may discard new writes. So only `exit` is executed.
         if !matches!(command, Command::Exit) {
             self.check_sound()?;
         }
-        let (began, hash, is_dump) = (cluster.now(), cluster.event_hash(), matches!(command, Command::Dump { .. }));
+
+        let began = cluster.now();
+        let hash_before = cluster.event_hash();
+        let is_dump = matches!(command, Command::Dump { .. });
         let file = if let Command::Load { path, .. } = &command { hash_of(path) } else { None };
         cluster.begin_command(None);
         let answer = execute(cluster, command.clone(), progress);
-        if !is_inspection(&command) {
-            // A dump may have ended early because of its file, which a replay does not write.
-            let (stopped, polls) = cluster.stopped();
-            let stop = if is_dump { Some(polls) } else { stopped }.map(ReplayPoint::Poll);
-            let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
-            if answer.is_ok() || (cluster.now(), entry.hash) != (began, hash) {
-                self.entries.push(entry);
-            }
+        if is_inspection(&command) {
+            return answer;
+        }
+
+        // A dump may have ended early because of its file, which a replay does not write.
+        let (stopped, polls) = cluster.stopped();
+        let last_poll = if is_dump { Some(polls) } else { stopped };
+        let stop = last_poll.map(ReplayPoint::Poll);
+        let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
+        // A command that failed may still have played events. Without them the replay would take another course.
+        if answer.is_ok() || cluster.now() != began || entry.hash != hash_before {
+            self.entries.push(entry);
         }
         answer
     }
 
     /// Ends an `advance` that was played in parts since `began`, and logs it.
     pub fn end_advance(&mut self, cluster: &mut Cluster, text: &str, began: Time) {
+        // Only with this last step do the parts give the same event hash as the one `advance` that a replay runs.
         cluster.advance(Time(0));
         cluster.begin_command(None);
         let command = Command::Advance { duration: cluster.now().since(began) };
@@ -144,24 +156,35 @@ impl UndoLog {
     pub fn rewind(&mut self, cluster: &mut Cluster, count: usize, until: Option<Time>, bar: ProgressFn<'_>) -> Undone {
         self.check_sound()?;
         self.check_only_own_logs(cluster)?;
+
+        // An error must not return here: the old files may have been moved aside, and have to come back first.
         let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, bar));
         if let Some((locked, _)) = &self.directory {
             let end = if replayed.is_ok() { rewrite::commit } else { rewrite::recover };
             self.failure = end(&*locked.disk).err().map(|error| error.to_string());
             self.check_sound()?;
         }
+
         let mut replayed = replayed?;
-        replayed.take_transcript(cluster, self.entries.get(count).map_or(u64::MAX, |entry| entry.position));
+        let first_undone = self.entries.get(count).map_or(u64::MAX, |entry| entry.position);
+        replayed.take_transcript(cluster, first_undone);
         *cluster = replayed;
+
         let undone = self.entries.split_off(count).into_iter();
         if let (Some(last), Some(time)) = (self.entries.last_mut(), until) {
-            (last.stop, last.hash) = (Some(ReplayPoint::Time(time)), cluster.event_hash());
+            // A later replay has to stop this command at the same time, and then finds the present hash.
+            last.stop = Some(ReplayPoint::Time(time));
+            last.hash = cluster.event_hash();
         }
         Ok(undone.filter(|entry| !matches!(entry.command, Command::Check { .. })).map(|entry| entry.text).collect())
     }
 
+    /// Refuses to go on after a rewrite that was neither committed nor rolled back.
     fn check_sound(&self) -> Result<(), CommandError> {
-        self.failure.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
+        match &self.failure {
+            Some(why) => Err(CommandError::UndoFailed { why: why.clone() }),
+            None => Ok(()),
+        }
     }
 
     /// Refuses logs that somebody has put into the data directory since the start, such as a backup. A rewrite would
@@ -169,7 +192,8 @@ impl UndoLog {
     fn check_only_own_logs(&self, cluster: &Cluster) -> Result<(), CommandError> {
         let Some((locked, _)) = &self.directory else { return Ok(()) };
         let files = rewrite::files(&*locked.disk).map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
-        let (nodes, mut directories) = (cluster.members(), files.iter().filter_map(|name| name.split_once('/')));
+        let nodes = cluster.members();
+        let mut directories = files.iter().filter_map(|name| name.split_once('/'));
         match directories.find(|(directory, _)| !nodes.iter().any(|node| node == directory)) {
             Some((directory, _)) => {
                 let why = format!("that would delete the logs in {directory}, which belong to no node");
@@ -186,6 +210,7 @@ impl UndoLog {
             let why = format!("the data directory could not be copied at the start ({error})");
             cannot_undo(&why, "next time, set TMPDIR to a directory with enough space")
         })?;
+
         let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
         restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
         Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None, new_uid: self.new_uid })
@@ -205,12 +230,16 @@ impl UndoLog {
         }
         cluster.set_interrupt(self.interrupt.flag());
         cluster.start_recording();
+
         for (nth, entry) in (1..=count).zip(&self.entries) {
             if let Some(why) = entry.changed_file() {
                 return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
             }
-            let cut = until.filter(|_| nth == count).map(|time| (time, failed_disks(&cluster)));
-            cluster.begin_command(cut.map(|(time, _)| ReplayPoint::Time(time)).or(entry.stop));
+
+            // Only the last command is cut short.
+            let cut_at = if nth == count { until } else { None };
+            let cut = cut_at.map(|time| (time, failed_disks(&cluster)));
+            cluster.begin_command(cut_at.map(ReplayPoint::Time).or(entry.stop));
             repeat(&mut cluster, entry.command.clone(), progress);
             cluster.begin_command(None);
             // The clients were reported when they first ended.
@@ -218,10 +247,11 @@ impl UndoLog {
             if self.interrupt.is_set() {
                 return Err(CommandError::Stopped { command: "going back", holds: ": nothing was changed".to_owned() });
             }
+
             let is_exact = match cut {
                 None => cluster.event_hash() == entry.hash,
                 // No hash is known for the middle of a command. Only the real disk can have changed its course.
-                Some((time, failed)) => cluster.now() >= time && failed_disks(&cluster) <= failed,
+                Some((time, failed_before)) => cluster.now() >= time && failed_disks(&cluster) <= failed_before,
             };
             if !is_exact {
                 let why = format!(
@@ -247,7 +277,8 @@ struct Snapshot {
 
 impl Snapshot {
     fn take(disk: &dyn Disk) -> io::Result<Snapshot> {
-        let (mut files, mut bytes) = (Vec::new(), SpooledTempFile::new(MAX_SNAPSHOT_IN_MEMORY));
+        let mut files = Vec::new();
+        let mut bytes = SpooledTempFile::new(MAX_SNAPSHOT_IN_MEMORY);
         for name in rewrite::files(disk)? {
             let file = disk.open(&name)?;
             let size = file.size()?;
@@ -260,7 +291,7 @@ impl Snapshot {
         Ok(Snapshot { files, bytes })
     }
 
-    /// Writes the files to `disk`, which must have none of them.
+    /// Writes the files to `disk`, which must have none of them. They are not synced: [`rewrite::commit`] does that.
     fn restore(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.bytes.rewind()?;
         for (name, size) in &self.files {
@@ -312,8 +343,12 @@ fn is_read(command: &Command) -> bool {
 
 /// Returns the hash of a plain file. A pipe has none: it can be read only once, and that is for `load`.
 fn hash_of(path: &Path) -> Option<u64> {
-    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
-    let (mut hash, mut buffer) = (Xxh3::new(), vec![0; 1 << 16]);
+    if !path.is_file() {
+        return None;
+    }
+    let mut file = File::open(path).ok()?;
+    let mut hash = Xxh3::new();
+    let mut buffer = vec![0; 1 << 16];
     while let count @ 1.. = file.read(&mut buffer).ok()? {
         hash.update(&buffer[..count]);
     }

@@ -56,8 +56,10 @@ pub struct Exercise {
 impl Exercise {
     /// Returns the task with the commands that it allows.
     pub fn task(&self) -> String {
-        let limit = format!(" (Commands: {}. Also show, ring, where, advance, back.)", self.allowed.join(", "));
-        format!("{}{}", self.text, if self.allowed.is_empty() { "" } else { &limit })
+        if self.allowed.is_empty() {
+            return self.text.clone();
+        }
+        format!("{} (Commands: {}. Also show, ring, where, advance, back.)", self.text, self.allowed.join(", "))
     }
 }
 
@@ -108,6 +110,7 @@ impl Chapter {
         use ChapterStep as Step;
         let append = |to: &mut String| *to = format!("{to} {text}").trim().to_owned();
         let text = text.to_owned();
+
         match (mark, self.steps.last_mut()) {
             ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
             ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
@@ -170,6 +173,7 @@ pub fn is_lesson(script: &str) -> bool {
 /// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let wrong solutions pass.
 fn misspelt_mark(comment: &str) -> Option<&'static str> {
     let word = comment.strip_prefix('#')?.split_once(':')?.0.trim().to_lowercase();
+    // The marks `#:` and `#=` have no name that could be misspelt.
     let is_near = |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
     MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
 }
@@ -180,14 +184,20 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 /// A description of the first mistake, with its line.
 pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
     let new = |title: &str| Chapter { title: title.to_owned(), access: access.clone(), ..Chapter::default() };
-    let (mut chapters, mut chapter, mut last_mark) = (Vec::new(), new(name), None);
+    let mut chapters = Vec::new();
+    let mut chapter = new(name);
+    let mut last_mark = None;
     let is_lesson = is_lesson(script);
+
+    // Some editors put a byte order mark at the beginning of a file.
     for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {
         let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
         let located = |problem| format!("line {number}: {problem}");
         match marked {
             Some(("# chapter:", title)) if chapter.steps.is_empty() => {
-                (chapter.title, chapter.continues) = (title.to_owned(), false);
+                // The title replaces that of a chapter without steps, such as the one that a script begins with.
+                chapter.title = title.to_owned();
+                chapter.continues = false;
             }
             Some(("# chapter:", title)) => chapters.push(std::mem::replace(&mut chapter, new(title))),
             Some(("# continue:", _)) if chapter.steps.is_empty() => {
@@ -205,12 +215,16 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
         }
         last_mark = marked.map(|(mark, _)| mark);
     }
+
     if chapters.is_empty() && chapter.steps.is_empty() && chapter.title == name {
         return Err("there is no command in it".to_owned());
     }
     chapters.push(chapter);
+
+    // A question or an exercise takes several lines, so only now can it be found incomplete.
     for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
         match step {
+            // Each choice needs a letter of its own.
             ChapterStep::Question(QuizQuestion { text, choices, correct, .. })
                 if *correct == NOT_GIVEN || !(2..=26).contains(&choices.len()) =>
             {

@@ -61,6 +61,7 @@ impl Baseline {
 
     /// Returns the percentage of the baseline's copies that are on another node now.
     fn moved(&self, cluster: &Cluster) -> f64 {
+        // The copies of a key that was created after the baseline are new, but have not moved.
         let keys: BTreeSet<_> = self.copies.iter().map(|(key, _)| key).collect();
         let moved = copies(cluster).difference(&self.copies).filter(|(key, _)| keys.contains(key)).count();
         100.0 * moved as f64 / self.copies.len().max(1) as f64
@@ -81,6 +82,7 @@ impl ExerciseGoal {
             ">=" => (Ordering::is_ge, "must be at least"),
             _ => return Err(FORM.to_owned()),
         };
+
         let gauge = |things: &str, count: fn(&Cluster) -> usize| (Measure::Gauge(count), format!("number of {things}"));
         let (measure, subject) = match *measure {
             [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
@@ -96,6 +98,7 @@ impl ExerciseGoal {
             ["value", "of", key, "on", node] => (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" ")),
             _ => return Err(format!("there is no measure '{}'", measure.join(" "))),
         };
+
         if measure.is_number() && number(wanted).is_none() {
             return Err(format!("'{wanted}' is not a number"));
         }
@@ -110,14 +113,21 @@ impl ExerciseGoal {
     /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
     pub fn unmet(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         let value = self.measure.value(cluster, baseline);
-        let ordering = value.as_ref().and_then(|value| match self.measure.is_number() {
-            true => number(value)?.partial_cmp(&number(&self.wanted)?),
-            false => Some(value.cmp(&self.wanted)),
+        let ordering = value.as_ref().and_then(|value| {
+            if self.measure.is_number() {
+                number(value)?.partial_cmp(&number(&self.wanted)?)
+            } else {
+                Some(value.cmp(&self.wanted))
+            }
         });
-        let is_met = ordering.is_some_and(self.accepts);
+        // A measure without a value meets no goal, not even one with `!=`.
+        if ordering.is_some_and(self.accepts) {
+            return None;
+        }
+
         let nothing =
             if matches!(self.measure, Measure::Value(..)) { "the node is down, or still writing" } else { "none" };
-        (!is_met).then(|| format!("{} (now: {})", self.text, value.as_deref().unwrap_or(nothing)))
+        Some(format!("{} (now: {})", self.text, value.as_deref().unwrap_or(nothing)))
     }
 }
 
@@ -129,11 +139,15 @@ impl Measure {
     /// Returns the present value. There is none without a leader, or on a node that is not running.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
-            Measure::Counter(at) => COUNTERS[*at].2(cluster).saturating_sub(baseline.counters[*at]).to_string(),
+            Measure::Counter(at) => {
+                let (.., count) = COUNTERS[*at];
+                count(cluster).saturating_sub(baseline.counters[*at]).to_string()
+            }
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {
-                format!("{:.1}%", 100.0 * cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?)
+                let largest = cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
+                format!("{:.1}%", 100.0 * largest)
             }
             Measure::Leader => cluster.leader().leader?,
             Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
