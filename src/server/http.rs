@@ -120,9 +120,12 @@ impl HttpLimits {
     /// Lowers the numbers of connections, all by the same factor, so that they take at most `descriptors`.
     pub(super) fn within(self, descriptors: usize) -> HttpLimits {
         let share = |count: usize| (count * descriptors / self.descriptors()).min(count).max(1);
-        let [connections, peer_connections, turned_away] =
-            [self.connections, self.peer_connections, self.turned_away].map(share);
-        HttpLimits { connections, peer_connections, turned_away, ..self }
+        HttpLimits {
+            connections: share(self.connections),
+            peer_connections: share(self.peer_connections),
+            turned_away: share(self.turned_away),
+            ..self
+        }
     }
 
     /// Lowers the numbers of connections to what the system allows, in a process without other clients.
@@ -148,15 +151,14 @@ pub struct HttpServer {
 
 impl HttpServer {
     fn with_router(router: Router, limits: HttpLimits, counters: Arc<HttpCounters>) -> HttpServer {
-        let (client_memory, peer_memory) = (ByteBudget::new(limits.memory), ByteBudget::new(limits.memory));
         HttpServer {
             router,
             identity: None,
             identity_headers: Vec::new(),
             limits,
             counters,
-            client_memory,
-            peer_memory,
+            client_memory: ByteBudget::new(limits.memory),
+            peer_memory: ByteBudget::new(limits.memory),
         }
     }
 
@@ -181,7 +183,9 @@ impl HttpServer {
         let mut reserve = PeerReserve::default();
         let mut stop = pin!(stop);
         let (stopping, watching) = watch::channel(false);
-        let (mut clients, mut turned_away) = (JoinSet::new(), JoinSet::new());
+        let mut clients = JoinSet::new();
+        let mut turned_away = JoinSet::new();
+
         loop {
             // Finished tasks are removed here; otherwise they would count for ever.
             let accepted = tokio::select! {
@@ -197,6 +201,7 @@ impl HttpServer {
                     clients.spawn(connection::serve(self.clone(), stream, None, watching.clone()));
                 }
                 Ok((stream, _)) => {
+                    // Clients hold all their connections, but this one may be from another node.
                     if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
                         reserve
                             .spawn(|is_peer| connection::serve(self.clone(), stream, Some(is_peer), watching.clone()));
@@ -211,6 +216,7 @@ impl HttpServer {
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
         }
+
         drop(listener);
         _ = stopping.send(true);
         let all_ended =
@@ -239,6 +245,7 @@ impl PeerReserve {
         if self.by_age.len() < limit {
             return true;
         }
+
         let unproven = self.by_age.iter().find(|(_, is_peer)| !is_peer.load(Ordering::Relaxed));
         let Some((oldest, _)) = unproven else { return false };
         oldest.abort();
@@ -249,7 +256,8 @@ impl PeerReserve {
 
     fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Arc<AtomicBool>) -> F) {
         let is_peer = Arc::<AtomicBool>::default();
-        self.by_age.push_back((self.tasks.spawn(serve(Arc::clone(&is_peer))), is_peer));
+        let task = self.tasks.spawn(serve(Arc::clone(&is_peer)));
+        self.by_age.push_back((task, is_peer));
     }
 }
 

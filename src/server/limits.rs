@@ -41,9 +41,15 @@ fn raise_file_limit(needed: u64) -> Option<u64> {
     /// macOS may refuse more than this, even if its hard limit is unlimited.
     const OPEN_MAX: u64 = 10_240;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let (current, allowed) = (current?, needed.min(maximum.unwrap_or(needed)));
-    let is_set = |limit: &u64| setrlimit(Resource::Nofile, Rlimit { current: Some(*limit), maximum }).is_ok();
-    Some([allowed, allowed.min(OPEN_MAX)].into_iter().filter(|limit| *limit > current).find(is_set).unwrap_or(current))
+    let current = current?;
+    let allowed = needed.min(maximum.unwrap_or(needed));
+
+    for limit in [allowed, allowed.min(OPEN_MAX)] {
+        if limit > current && setrlimit(Resource::Nofile, Rlimit { current: Some(limit), maximum }).is_ok() {
+            return Some(limit);
+        }
+    }
+    Some(current)
 }
 
 /// Sockets and files do not share a limit here.

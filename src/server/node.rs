@@ -114,9 +114,12 @@ struct ProcessState {
 ///
 /// A signal before the node serves ends the process at once, since no operation is running then.
 pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
-    let (port, print, place) = (settings.flags.port, settings.print, settings.place());
+    let port = settings.flags.port;
+    let print = settings.print;
+    let place = settings.place();
     let failed = |error| NodeError::Port(port, error);
     print(&format!("Starting Node on Port {port}..."));
+
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().map_err(failed)?;
     let termination = runtime.block_on(async { Termination::catch() }).map_err(failed)?;
     let state = Arc::new(ProcessState::default());
@@ -128,18 +131,19 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
         }
         shared.must_stop.store(true, Ordering::SeqCst);
     });
+
     let mut exit = serve(settings, &runtime, &state, false)?;
     while exit == NodeExit::JoinAborted {
         state.is_serving.store(false, Ordering::SeqCst);
         print("the join was aborted: a node did not answer in time; retrying");
         exit = serve(settings, &runtime, &state, true)?;
     }
-    print(&match exit {
-        NodeExit::Left => {
-            format!("the node has left its cluster and is exiting; remove {place} to use it for a new node")
-        }
-        _ => format!("the log is synced in {place}"),
-    });
+
+    if exit == NodeExit::Left {
+        print(&format!("the node has left its cluster and is exiting; remove {place} to use it for a new node"));
+    } else {
+        print(&format!("the log is synced in {place}"));
+    }
     Ok(())
 }
 
@@ -152,15 +156,21 @@ fn serve(
 ) -> Result<NodeExit, NodeError> {
     let port = settings.flags.port;
     let failed = |error: io::Error| NodeError::Port(port, error);
-    // It would wait for its own answer.
+    // A node that joins through itself would wait for its own answer.
     if let Some(address) = settings.flags.join.clone().filter(|join| join.ends_with(&format!(":{port}"))) {
         return Err(NodeError::OwnAddress { address });
     }
+
     let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
+    // The port is bound before the join, because the other nodes connect to it as soon as the join begins.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?.to_string();
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
-    dir.recovery_note.iter().chain(&dir.directory.finish_recovery()).for_each(|note| (settings.print)(note));
+    let directory_notes = dir.directory.finish_recovery();
+    for note in dir.recovery_note.iter().chain(&directory_notes) {
+        (settings.print)(note);
+    }
+
     let (event_loop, handle) = NodeLoop::open(dir, number, &address)?;
     state.is_serving.store(true, Ordering::SeqCst);
     (settings.print)(&format!("listening on http://{address}"));
@@ -169,6 +179,7 @@ fn serve(
         let node = handle.clone();
         thread::Builder::new().spawn(move || joining::keep_asking(&contact, &node)).map_err(failed)?;
     }
+
     // The server outlives the event loop, whose last operations still need messages from the peers.
     let ended = async {
         let mut is_stopping = false;
@@ -185,6 +196,8 @@ fn serve(
         listener.set_nonblocking(true)?;
         HttpServer::for_node(handle.clone(), limits).serve(tokio::net::TcpListener::from_std(listener)?, ended).await
     });
+
+    // If the server has failed, the event loop still runs.
     handle.stop();
     served.map_err(failed)?;
     Ok(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)

@@ -93,6 +93,7 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
     if !["127.0.0.1", "localhost", "[::1]"].contains(&host) {
         return Err("the server listens on localhost only: use 127.0.0.1:PORT".to_owned());
     }
+
     let mut found = (host.trim_matches(['[', ']']), port).to_socket_addrs().map_err(|error| error.to_string())?;
     found.next().ok_or_else(malformed)
 }
@@ -155,22 +156,32 @@ impl ServeError {
 pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
     let ServeSettings { flags, config, .. } = settings;
     let (max_clients, limits) = connection_limits(settings);
+
+    // The addresses are bound first, so that a taken port leaves the data directory unchanged.
     let listener = RespListener::bind(flags.redis)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let bind =
         |address| runtime.block_on(TcpListener::bind(address)).map_err(|why| ServeError::Address { address, why });
     let http = flags.http.map(bind).transpose()?;
-    let http_url = http.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| format!(", http://{address}"));
+    let http_url = match &http {
+        Some(http) => format!(", http://{}", http.local_addr()?),
+        None => String::new(),
+    };
+
     let (engine, nodes): (Box<dyn RedisEngine>, _) = if flags.fast {
-        let (store, handle) = (open_store(settings)?, listener.handle.clone());
-        store.recovery_notes().iter().for_each(|note| print(note));
+        let store = open_store(settings)?;
+        for note in store.recovery_notes() {
+            print(&note);
+        }
         let nodes = store.server_count();
+        let handle = listener.handle.clone();
         (Box::new(FastEngine::new(store, config.max_value, move || handle.wake())), nodes)
     } else {
         let cluster = open_cluster(settings, print)?;
         let nodes = cluster.members().len();
         (Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), config.max_value)), nodes)
     };
+
     let termination = runtime.block_on(async { Termination::catch() })?;
     let handle = listener.handle.clone();
     thread::spawn(move || {
@@ -178,23 +189,27 @@ pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), 
             Some(http) => _ = runtime.block_on(HttpServer::new(handle.clone(), limits).serve(http, termination.wait())),
             None => runtime.block_on(termination.wait()),
         }
-        // Only now, because the last HTTP requests need the loop.
+        // The loop stops after the HTTP server, whose last requests need it.
         handle.stop();
     });
+
     let place = settings.data_dir.as_ref().map_or_else(|| "memory".to_owned(), |path| path.display().to_string());
     let size = describe_size(nodes, engine.stats().copies);
-    print(&format!("{size}, in {place}; redis://{}{}", listener.address, http_url.unwrap_or_default()));
+    print(&format!("{size}, in {place}; redis://{}{http_url}", listener.address));
     if max_clients < flags.max_clients as usize {
         print(&format!("note: the open-file limit allows only {max_clients} clients (see ulimit -n)"));
     }
-    print(&last_line(listener.serve(engine, max_clients, config.max_value)?));
+
+    let synced_logs = listener.serve(engine, max_clients, config.max_value)?;
+    print(&last_line(synced_logs));
     Ok(())
 }
 
 /// Returns the most Redis clients, and the limits of HTTP. If file descriptors are short, both get the same share of theirs.
 fn connection_limits(ServeSettings { flags, config, .. }: &ServeSettings) -> (usize, HttpLimits) {
     let http = HttpLimits { max_value: config.max_value, peer_connections: 0, ..HttpLimits::default() };
-    let (for_redis, for_http) = (flags.max_clients as usize, flags.http.map_or(0, |_| http.descriptors()));
+    let for_redis = flags.max_clients as usize;
+    let for_http = if flags.http.is_some() { http.descriptors() } else { 0 };
     let available = descriptors_for_connections(for_redis + for_http);
     let max_clients = (for_redis * available / (for_redis + for_http)).max(1);
     (max_clients, http.within(available.saturating_sub(max_clients)))
@@ -202,28 +217,32 @@ fn connection_limits(ServeSettings { flags, config, .. }: &ServeSettings) -> (us
 
 /// Describes the numbers of nodes and replicas. There are no more replicas than nodes.
 fn describe_size(nodes: usize, wanted: u8) -> String {
-    let (nodes, wanted) = (nodes as u64, u64::from(wanted));
+    let nodes = nodes as u64;
+    let wanted = u64::from(wanted);
     let short = if nodes < wanted { format!(" ({wanted} wanted)") } else { String::new() };
     format!("{}, {}{short}", counted(nodes, "node"), counted(nodes.min(wanted), "replica"))
 }
 
 fn last_line(synced_logs: Option<usize>) -> String {
-    synced_logs
-        .map_or("stopped; the in-memory data is discarded".to_owned(), |logs| counted(logs as u64, "log") + " synced")
+    match synced_logs {
+        Some(logs) => counted(logs as u64, "log") + " synced",
+        None => "stopped; the in-memory data is discarded".to_owned(),
+    }
 }
 
 fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<Cluster, Error> {
     let config = ClusterConfig { segment_bytes: SEGMENT_BYTES, table_shards: TABLE_SHARDS, ..settings.config.clone() };
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
-    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
-        locked,
-        copies,
-        vnodes,
-        new_uid: boot_id::random(),
-    });
+    let backing = match locked {
+        Some(locked) => Backing::Directory { locked, copies, vnodes, new_uid: boot_id::random() },
+        None => Backing::Memory,
+    };
+
     let (cluster, opened) = Cluster::open(config, backing)?;
-    opened.notes.iter().for_each(|note| print(note));
+    for note in &opened.notes {
+        print(note);
+    }
     Ok(cluster)
 }
 
@@ -237,8 +256,13 @@ fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
         .write_level(config.levels.write)
         .max_value(config.max_value)
         .recover_prefix(config.recover_prefix);
-    builder = settings.data_dir.iter().fold(builder, |builder, path| builder.directory(path));
-    builder = settings.copies.iter().fold(builder, |builder, copies| builder.copies(*copies));
+    if let Some(path) = &settings.data_dir {
+        builder = builder.directory(path);
+    }
+    if let Some(copies) = settings.copies {
+        builder = builder.copies(copies);
+    }
+
     let store = builder.tokens(config.vnodes).build()?;
     if store.server_count() == 0 {
         for number in 1..=config.nodes {

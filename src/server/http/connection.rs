@@ -43,6 +43,7 @@ pub async fn serve(
     // If this fails, small responses are only delayed.
     _ = stream.set_nodelay(true);
     let mut stream = BufferedStream { stream, unread: BytesMut::new() };
+
     let error = loop {
         if *stopping.borrow() {
             return;
@@ -53,6 +54,7 @@ pub async fn serve(
             _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
         };
         let head_length = match head {
+            // This connection is reserved for other nodes.
             Ok(Some(_)) if is_peer.is_some() && !stream.unread.starts_with(b"POST /peer/") => {
                 server.counters.lock().refused += 1;
                 return turn_away(stream.stream, server.limits).await;
@@ -61,17 +63,23 @@ pub async fn serve(
             Ok(None) => return,
             Err(error) => break error,
         };
-        is_peer.iter().for_each(|is_peer| is_peer.store(true, Relaxed));
+        if let Some(is_peer) = &is_peer {
+            is_peer.store(true, Relaxed);
+        }
+
         let framing = BodyFraming { remaining: AtomicU64::new(head_length as u64), ..BodyFraming::default() };
         let result = exchange(&server, &mut stream, &framing).await;
+        if !framing.is_parsed.load(Relaxed) {
+            break HttpError::malformed("the request is not valid HTTP/1.1");
+        }
         match result {
-            _ if !framing.is_parsed.load(Relaxed) => break HttpError::malformed("the request is not valid HTTP/1.1"),
             Ok(()) if framing.keeps_alive.load(Relaxed) => {}
             // A body that ends early is an error of hyper's too, but only after the response.
             Err(error) if !error.is_incomplete_message() => return,
             _ => return stream.close().await,
         }
     };
+
     server.counters.count_response(None, error.status.as_u16(), error.kind);
     stream.reject(&error, server.limits.answer).await;
 }
@@ -106,6 +114,7 @@ async fn respond(
     // The bytes behind a CONNECT are not for this server.
     let is_last = version != Version::HTTP_11 || request.method() == Method::CONNECT || asks_to_close(&request);
     let wants_body = matches!(*request.method(), Method::PUT | Method::POST);
+
     let guarded = request::guard(request.method(), request.uri(), request.headers());
     // A page of another site does not learn the node's identity.
     let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
@@ -114,12 +123,14 @@ async fn respond(
         Ok(()) => (Some(request.uri().clone()), call_within_memory(server, framing, request).await?),
         Err(error) => (None, error.into_response()),
     };
+
     response.headers_mut().extend(identity.iter().cloned());
     for (name, value) in ISOLATION_HEADERS {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     let route = uri.as_ref().and_then(|uri| routes::pattern(uri.path(), &response));
     server.counters.count_response(route, response.status().as_u16(), response.extensions().get().copied());
+
     // The start of the next request is certain only if there was no body, or a handler has read all of it.
     let is_read = wants_body && response.status().is_success() && framing.remaining.load(Relaxed) == 0;
     if !is_last && (is_read || !has_body) {
@@ -146,11 +157,15 @@ async fn call_within_memory(
     let reserve = |bytes: usize| memory.reserve(if bytes > SMALL_BODY { bytes } else { 0 });
     let refusal =
         || HttpError::busy("other request bodies are using all available memory", "try again").into_response();
+
     // A chunked body may become as long as the handler allows.
     let announced = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
-    let Some(_body) = reserve(announced.map_or(max_body, |length| length.min(max_body))) else { return Ok(refusal()) };
+    let body_length = announced.map_or(max_body, |length| length.min(max_body));
+    let Some(_body_permit) = reserve(body_length) else { return Ok(refusal()) };
+
     let is_read = request.method() == Method::GET;
     let response = server.router.clone().call(request).await?;
+    // Only a read can still be refused now, because it has changed nothing.
     if is_read {
         let length = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
         let Some(permit) = reserve(length) else { return Ok(refusal()) };
@@ -178,6 +193,7 @@ impl BufferedStream {
         if self.unread.is_empty() && !matches!(timeout(limits.idle, self.fill()).await, Ok(Ok(1..))) {
             return Ok(None);
         }
+
         let rest = async {
             loop {
                 // RFC 9112, section 2.2: some clients send an empty line behind a body.
@@ -256,13 +272,17 @@ impl hyper::rt::Read for RequestStream<'_> {
 impl hyper::rt::Write for RequestStream<'_> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if !self.framing.is_parsed.load(Relaxed) {
+            // This is hyper's own response to an invalid head. It is dropped, and `serve` sends one with an error code.
             return Poll::Ready(Ok(bytes.len()));
         }
         if let Poll::Ready(written) = Pin::new(&mut self.stream.stream).poll_write(cx, bytes) {
             return Poll::Ready(written);
         }
+
+        // The client does not take the response. It has until the deadline to read all of it.
         let server = self.server;
-        ready!(self.write_deadline.get_or_insert_with(|| Box::pin(sleep(server.limits.answer))).as_mut().poll(cx));
+        let deadline = self.write_deadline.get_or_insert_with(|| Box::pin(sleep(server.limits.answer)));
+        ready!(deadline.as_mut().poll(cx));
         *server.counters.lock().hostile.entry(HostileKind::SlowReader).or_default() += 1;
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }

@@ -52,12 +52,18 @@ impl HttpCounters {
 
     /// Counts a response.
     pub fn count_response(&self, route: Option<&str>, status: u16, hostile: Option<HostileKind>) {
-        let (route, mut counts) = (route.unwrap_or("none"), self.lock());
+        let route = route.unwrap_or("none");
+        let mut counts = self.lock();
+        // `entry` would allocate the name of the route for every response.
         match counts.requests.get_mut(route) {
             Some(by_status) => *by_status.entry(status).or_default() += 1,
-            None => _ = counts.requests.insert(route.to_owned(), BTreeMap::from([(status, 1)])),
+            None => {
+                counts.requests.insert(route.to_owned(), BTreeMap::from([(status, 1)]));
+            }
         }
-        hostile.into_iter().for_each(|kind| *counts.hostile.entry(kind).or_default() += 1);
+        if let Some(kind) = hostile {
+            *counts.hostile.entry(kind).or_default() += 1;
+        }
     }
 
     /// Returns the counts in the text format of Prometheus, always in the same order.
@@ -68,6 +74,7 @@ impl HttpCounters {
         });
         let sample = |kind: HostileKind| (format!("{{kind=\"{}\"}}", kind.name()), *hostile.get(&kind).unwrap_or(&0));
         let hostile = HostileKind::ALL.map(sample);
+
         family("http_requests_total", "Requests answered, by route and status.", answered)
             + &family("http_hostile_requests_total", "Requests refused or cut off, by kind.", hostile)
             + &figure(

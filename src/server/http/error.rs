@@ -76,10 +76,12 @@ impl HttpError {
 
     /// Encodes the whole response, for a request that hyper has not parsed. The connection ends with it.
     pub fn encode(&self) -> Vec<u8> {
-        let (status, body) = (self.status, self.body());
+        let status = self.status;
+        let body = self.body();
         let fields = format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
         let isolation = ISOLATION_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
-        [format!("HTTP/1.1 {status}\r\n{isolation}{fields}\r\n\r\n").into_bytes(), body].concat()
+        let head = format!("HTTP/1.1 {status}\r\n{isolation}{fields}\r\n\r\n");
+        [head.into_bytes(), body].concat()
     }
 
     fn body(&self) -> Vec<u8> {
@@ -112,6 +114,7 @@ impl From<Error> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
+        // The extension is not sent. It tells the connection which count of hostile requests to add to.
         (self.status, [(CONTENT_TYPE, JSON)], self.kind.map(Extension), self.body()).into_response()
     }
 }

@@ -12,6 +12,7 @@ use super::{MAX_HEAD_BYTES, MAX_HEADERS};
 pub fn length(bytes: &[u8]) -> Result<Option<usize>, HttpError> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|at| at + 4);
     let head = &bytes[..end.unwrap_or(bytes.len())];
+
     // The line feed behind a last carriage return may be yet to come.
     let text = String::from_utf8_lossy(head.strip_suffix(b"\r").unwrap_or(head));
     if text.split("\r\n").any(|line| line.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t')) {
@@ -22,11 +23,16 @@ pub fn length(bytes: &[u8]) -> Result<Option<usize>, HttpError> {
         let what = format!("the request headers exceed {MAX_HEAD_BYTES} bytes");
         return Err(HttpError::hostile(HostileKind::TooLarge, &what));
     }
-    end.map(|end| check_fields(&text).map(|()| end)).transpose()
+
+    if end.is_some() {
+        check_fields(&text)?;
+    }
+    Ok(end)
 }
 
 fn check_fields(head: &str) -> Result<(), HttpError> {
     let lines = head.lines().skip(1).filter(|line| !line.is_empty());
+    // A line without a colon gets an empty name, which is rejected below.
     let fields: Vec<_> = lines.map(|line| line.split_once(':').unwrap_or_default()).collect();
     if fields.len() > MAX_HEADERS {
         let what = format!("the request has more than {MAX_HEADERS} headers");
@@ -35,6 +41,7 @@ fn check_fields(head: &str) -> Result<(), HttpError> {
     if fields.iter().any(|(name, _)| name.is_empty() || name.contains([' ', '\t'])) {
         return Err(HttpError::malformed("a header name is missing or invalid"));
     }
+
     let named = |wanted: &'static str| fields.iter().filter(move |(name, _)| name.eq_ignore_ascii_case(wanted));
     if named("content-length").chain(named("transfer-encoding")).count() > 1 {
         return Err(HttpError::malformed("the length of the body is given more than once"));
@@ -47,13 +54,18 @@ fn check_fields(head: &str) -> Result<(), HttpError> {
 
 /// Rejects a request for another host.
 pub fn check_host(host: &str) -> Result<(), HttpError> {
-    let foreign = || HttpError::hostile(HostileKind::ForeignHost, "the request is for another host");
-    is_local(host).then_some(()).ok_or_else(foreign)
+    if !is_local(host) {
+        return Err(HttpError::hostile(HostileKind::ForeignHost, "the request is for another host"));
+    }
+    Ok(())
 }
 
 /// Returns true if `host`, with or without a port, names this machine.
 pub fn is_local(host: &str) -> bool {
-    let has_port = |(_, port): &(&str, &str)| port.parse::<u16>().is_ok() && !port.starts_with('+');
-    let name = host.rsplit_once(':').filter(has_port).map_or(host, |(name, _)| name);
+    let name = match host.rsplit_once(':') {
+        // `parse` accepts a plus sign, which a port must not have.
+        Some((name, port)) if port.parse::<u16>().is_ok() && !port.starts_with('+') => name,
+        _ => host,
+    };
     name == "127.0.0.1" || name == "[::1]" || name.eq_ignore_ascii_case("localhost")
 }

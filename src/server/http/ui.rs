@@ -94,6 +94,7 @@ impl UiServer {
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port)))?;
         let termination = runtime.block_on(async { Termination::catch() })?;
         let port = listener.local_addr()?.port();
+
         let (sender, inputs) = sync_channel(MAX_WAITING_INPUTS);
         let shared = Arc::new(UiState {
             query: format!("token={:016x}{:016x}", random(), random()),
@@ -104,6 +105,7 @@ impl UiServer {
             interrupt,
             is_ending: AtomicBool::new(false),
         });
+
         let router = Router::new()
             .route("/", get(async |ui: State<Arc<UiState>>| page(ui.html.clone())))
             .route("/updates", get(updates))
@@ -115,6 +117,7 @@ impl UiServer {
             .with_state(Arc::clone(&shared));
         let server = HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
         runtime.spawn(async move { server.serve(listener, future::pending()).await });
+
         let ui = Arc::clone(&shared);
         runtime.spawn(async move {
             termination.wait().await;
@@ -128,7 +131,8 @@ impl UiServer {
     pub fn end_on_hangup(&self) -> io::Result<()> {
         use tokio::signal::unix::{SignalKind, signal};
         let _entered = self.runtime.enter();
-        let (mut hangup, ui) = (signal(SignalKind::hangup())?, Arc::clone(&self.shared));
+        let mut hangup = signal(SignalKind::hangup())?;
+        let ui = Arc::clone(&self.shared);
         self.runtime.spawn(async move {
             hangup.recv().await;
             ui.end().await;
@@ -155,7 +159,7 @@ impl UiServer {
 impl UiState {
     async fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
-        // Again and again: a line that begins just now clears the flag.
+        // The interrupt is repeated, because a line that begins just now clears the flag.
         loop {
             self.stop();
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -175,8 +179,8 @@ impl UiState {
 }
 
 async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Result<Response, HttpError> {
-    // Without an early end, so that the time does not tell how much of a guess is right.
     let query = request.uri().query().unwrap_or_default();
+    // The comparison does not stop at the first difference, so its time does not tell how much of a guess is right.
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
         let remedy = "open the full URL that kvsim ui printed";
@@ -198,19 +202,22 @@ pub(super) fn event_stream(body: Body) -> Response {
 async fn updates(ui: State<Arc<UiState>>) -> Response {
     let (sender, receiver) = mpsc::channel(1);
     let mut states = ui.state.subscribe();
+    // A new page gets the present state at once.
     states.mark_changed();
+
     tokio::spawn(async move {
         let mut known = Arc::default();
         while let Ok(permit) = sender.reserve().await {
-            // A comment now and then finds out that the page is closed.
-            permit.send(match tokio::time::timeout(Duration::from_secs(2), states.changed()).await {
+            let event = match tokio::time::timeout(Duration::from_secs(2), states.changed()).await {
+                // A comment now and then finds out that the page is closed.
                 Err(_) => ":\n\n".to_owned(),
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => {
                     let old = std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update()));
                     known.update(&old)
                 }
-            });
+            };
+            permit.send(event);
         }
     });
     event_stream(Body::new(ChannelBody(receiver)))
@@ -228,14 +235,16 @@ impl hyper::body::Body for ChannelBody {
 }
 
 async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, HttpError> {
-    let speed = String::from_utf8_lossy(&read(body).await?).parse().ok().filter(|speed| (0.0..=10.0).contains(speed));
-    ui.send(PageInput::Speed(
-        speed.ok_or_else(|| HttpError::bad_request("the speed is invalid", "send a number from 0 to 10"))?,
-    ))
+    let text = read(body).await?;
+    match String::from_utf8_lossy(&text).parse::<f64>() {
+        Ok(speed) if (0.0..=10.0).contains(&speed) => ui.send(PageInput::Speed(speed)),
+        _ => Err(HttpError::bad_request("the speed is invalid", "send a number from 0 to 10")),
+    }
 }
 
 async fn completions(ui: State<Arc<UiState>>, body: Body) -> Result<Response, HttpError> {
-    let completion = (ui.complete)(&String::from_utf8_lossy(&read(body).await?));
+    let line = read(body).await?;
+    let completion = (ui.complete)(&String::from_utf8_lossy(&line));
     Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default()).into_response())
 }
 

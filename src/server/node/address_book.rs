@@ -19,7 +19,10 @@ impl AddressBook {
     /// Merges addresses from another node or from a file, and ignores invalid ones. Returns the nodes whose address is new.
     pub fn merge(&mut self, heard: &[PeerAddr]) -> Vec<NodeId> {
         let mut changed = Vec::new();
-        for peer in heard.iter().filter(|peer| check_label(&peer.label).is_ok() && is_node_address(&peer.address)) {
+        for peer in heard {
+            if check_label(&peer.label).is_err() || !is_node_address(&peer.address) {
+                continue;
+            }
             let is_taken = match self.get(peer.node) {
                 // The address breaks ties, so that every node chooses the same.
                 Some(known) => (known.since, &known.address) < (peer.since, &peer.address),
@@ -36,7 +39,8 @@ impl AddressBook {
 
     /// Sets this node's own address. It wins over all earlier ones, even if the clock was set back.
     pub fn set_own(&mut self, mut own: PeerAddr) {
-        own.since = own.since.max(self.get(own.node).map_or(Time(0), |known| known.since).plus(Time(1)));
+        let known_since = self.get(own.node).map_or(Time(0), |known| known.since);
+        own.since = own.since.max(known_since.plus(Time(1)));
         self.0.insert(own.node, own);
     }
 
@@ -49,24 +53,33 @@ impl AddressBook {
         self.0.values().cloned().collect()
     }
 
-    /// Returns the form in which the book is saved: one line a node.
+    /// Returns the form in which the book is saved: one line per node.
     pub fn to_text(&self) -> String {
-        self.0.values().map(|it| format!("{} {} {} {}\n", it.node.0, it.label, it.address, it.since.0)).collect()
+        let line = |peer: &PeerAddr| format!("{} {} {} {}\n", peer.node.0, peer.label, peer.address, peer.since.0);
+        self.0.values().map(line).collect()
     }
 
     /// Parses a saved book. An invalid line is skipped: the other nodes will send that address again.
     pub fn from_text(text: &str) -> AddressBook {
-        let parse = |line: &str| {
-            let mut words = line.split_whitespace().map(str::to_owned);
-            let (node, label, address) = (NodeId(words.next()?.parse().ok()?), words.next()?, words.next()?);
-            // Older versions of kvsim did not write the time.
-            let since = Time(words.next().map_or(Ok(0), |since| since.parse()).ok()?);
-            Some(PeerAddr { node, label, address, since })
-        };
+        let peers: Vec<PeerAddr> = text.lines().filter_map(parse_line).collect();
         let mut book = AddressBook::default();
-        book.merge(&text.lines().filter_map(parse).collect::<Vec<_>>());
+        book.merge(&peers);
         book
     }
+}
+
+/// Parses a line of a saved book.
+fn parse_line(line: &str) -> Option<PeerAddr> {
+    let mut words = line.split_whitespace();
+    let node = NodeId(words.next()?.parse().ok()?);
+    let label = words.next()?.to_owned();
+    let address = words.next()?.to_owned();
+    let since = match words.next() {
+        Some(since) => Time(since.parse().ok()?),
+        // Older versions of kvsim did not write the time.
+        None => Time(0),
+    };
+    Some(PeerAddr { node, label, address, since })
 }
 
 #[cfg(test)]

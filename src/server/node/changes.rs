@@ -45,48 +45,68 @@ enum ChangePurpose {
 
 impl NodeLoop {
     pub fn on_rpc(&mut self, request: RpcRequest, reply: RpcResponder) {
-        self.try_rpc((request, reply, self.now().monotonic.plus(QUEUE_TIMEOUT)));
+        let deadline = self.now().monotonic.plus(QUEUE_TIMEOUT);
+        self.try_rpc((request, reply, deadline));
     }
 
     pub fn retry_rpcs(&mut self) {
-        std::mem::take(&mut self.changes.queued).into_iter().for_each(|rpc| self.try_rpc(rpc));
+        // An RPC that still has to wait is queued again.
+        for rpc in std::mem::take(&mut self.changes.queued) {
+            self.try_rpc(rpc);
+        }
     }
 
+    /// Answers an RPC, queues it, or begins its ring change.
     fn try_rpc(&mut self, (request, reply, deadline): (RpcRequest, RpcResponder, Time)) {
-        let (agent, changes) = (self.node.agent(), &self.changes);
+        let agent = self.node.agent();
+        let changes = &self.changes;
         // Gossip may still name a leader that has lost its vote since.
         let leader = agent.leader().filter(|leader| !agent.has_lost_vote(*leader));
         // The leader's own tasks end soon, so it is worth waiting for them.
         let may_wait =
             changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
+
+        // The order of the arms matters: only the last two need this node to be the leader.
         let begun = match &request {
-            RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
+            RpcRequest::Peers => {
+                _ = reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))));
+                return;
+            }
             RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
             RpcRequest::Identify { label } => {
                 let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
-                return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
+                let response = member.map_or(Json::Null, |member| self.join_response(member.id));
+                _ = reply.send(Ok(RpcReply::Done(response)));
+                return;
             }
             RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && leader.is_none() => {
-                return match self.appoint_voters(labels) {
+                match self.appoint_voters(labels) {
+                    // The removal itself waits until the new voters have elected a leader.
                     Ok(()) => self.changes.queued.push((request, reply, deadline)),
-                    Err(error) => drop(reply.send(Err(error))),
-                };
+                    Err(error) => _ = reply.send(Err(error)),
+                }
+                return;
             }
             // An election is under way, or this node has just started and has not heard from the leader yet.
             _ if may_wait && leader.is_none() && self.node.missing_voters().is_empty() => {
-                return self.changes.queued.push((request, reply, deadline));
+                self.changes.queued.push((request, reply, deadline));
+                return;
             }
             _ if !agent.election().is_leader() => {
                 let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
-                return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless())));
+                _ = reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless()));
+                return;
             }
             RpcRequest::Join { label, address } => self.begin_join(label, address),
             RpcRequest::Change(command) => self.begin_admin(command),
         };
+
         match begun {
-            Ok((change, purpose)) => drop(self.changes.running.insert(change, (purpose, reply))),
+            Ok((change, purpose)) => {
+                self.changes.running.insert(change, (purpose, reply));
+            }
             Err(Error::ChangeInProgress { .. }) if may_wait => self.changes.queued.push((request, reply, deadline)),
-            Err(error) => drop(reply.send(Err(error))),
+            Err(error) => _ = reply.send(Err(error)),
         }
     }
 
@@ -94,17 +114,15 @@ impl NodeLoop {
     /// it may have lost its state, and the promises made under its number must not be forgotten.
     fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, ChangePurpose), Error> {
         check_label(label)?;
-        let (now, committed) = (self.now(), self.node.agent().election().committed());
+        let now = self.now();
+        let committed = self.node.agent().election().committed();
         let member = admission(committed, label, committed.record().vnodes).map_err(|why| self.rejected(why))?;
         let node = member.id;
         let change = self.node.change_ring(&now, Change::Add(member)).map_err(|why| self.rejected(why))?;
+
         // The others need its address before they hear of it, since they ask it at once.
-        self.merge_addresses(&[PeerAddr {
-            node,
-            label: label.to_owned(),
-            address: address.to_owned(),
-            since: now.wall,
-        }]);
+        let peer = PeerAddr { node, label: label.to_owned(), address: address.to_owned(), since: now.wall };
+        self.merge_addresses(&[peer]);
         Ok((change, ChangePurpose::Join(node)))
     }
 
@@ -112,7 +130,8 @@ impl NodeLoop {
         let now = self.now();
         let change = match command {
             AdminChange::Remove { labels, force } => {
-                self.node.removal(&now, &self.members_named(labels)?, *force).map_err(|why| self.rejected(why))?
+                let leavers = self.members_named(labels)?;
+                self.node.removal(&now, &leavers, *force).map_err(|why| self.rejected(why))?
             }
             AdminChange::Repair => Change::Repair,
             AdminChange::Clear => Change::Clear(self.node.version(&now)),
@@ -122,7 +141,8 @@ impl NodeLoop {
     }
 
     fn appoint_voters(&mut self, leavers: &[String]) -> Result<(), Error> {
-        let (now, leavers) = (self.now(), self.members_named(leavers)?);
+        let now = self.now();
+        let leavers = self.members_named(leavers)?;
         self.node.appoint_voters(&now, &leavers).map_err(|why| self.rejected(why))
     }
 
@@ -136,27 +156,35 @@ impl NodeLoop {
         if labels.is_empty() {
             return Err(unknown(""));
         }
-        let find =
-            |label: &String| members.iter().find(|member| *member.label == **label).ok_or_else(|| unknown(label));
-        labels.iter().map(|label| Ok(find(label)?.id)).collect()
+
+        let mut nodes = BTreeSet::new();
+        for label in labels {
+            let Some(member) = members.iter().find(|member| *member.label == **label) else {
+                return Err(unknown(label));
+            };
+            nodes.insert(member.id);
+        }
+        Ok(nodes)
     }
 
     /// Returns the error for an RPC while this node knows no leader.
     fn leaderless(&self) -> Error {
-        let (topology, missing) = (self.topology(), self.node.missing_voters());
+        let topology = self.topology();
         let down = topology.record().members.iter().filter(|member| !self.is_alive(member.id));
         let down: Vec<&str> = down.map(|member| &*member.label).collect();
-        let missing: Vec<String> = missing.into_iter().map(|voter| self.name(voter)).collect();
+        let missing: Vec<String> = self.node.missing_voters().into_iter().map(|voter| self.name(voter)).collect();
+
         // A removal cannot begin while another change is in progress.
         let may_remove = topology.stage().is_none();
-        let (start, all_down) = (format!("start {} again", down.join(", ")), down.join(" "));
-        let remedy = match (missing.first(), down.is_empty(), may_remove) {
-            (Some(_), false, false) => start,
-            (Some(_), false, true) => {
+        let start = format!("start {} again", down.join(", "));
+        let remedy = match missing.first() {
+            Some(_) if !down.is_empty() && may_remove => {
+                let all_down = down.join(" ");
                 format!("{start}, or remove nodes that are permanently lost: removenode {all_down} --force")
             }
+            Some(_) if !down.is_empty() => start,
             // These voters are up, but have lost their votes. Any forced removal appoints others.
-            (Some(voter), true, true) => {
+            Some(voter) if may_remove => {
                 format!("stop {voter}, run removenode {voter} --force, and let it join with a new directory")
             }
             _ => return no_leader("this node knows no leader", "try again in a few seconds"),
@@ -173,46 +201,60 @@ impl NodeLoop {
         if let AgentEvent::Committed(_) = event {
             self.update_membership();
         }
+
         for (change, (purpose, reply)) in std::mem::take(&mut self.changes.running) {
-            match self.answer(&event, change, &purpose) {
-                Some(answer) => drop(reply.send(answer.map(RpcReply::Done))),
-                None => drop(self.changes.running.insert(change, (purpose, reply))),
+            if let Some(answer) = self.answer(&event, change, &purpose) {
+                _ = reply.send(answer.map(RpcReply::Done));
+            } else {
+                self.changes.running.insert(change, (purpose, reply));
             }
         }
     }
 
     /// Returns the answer to the RPC whose change is `running`, if the event decides it.
     fn answer(&self, event: &AgentEvent, running: ChangeId, purpose: &ChangePurpose) -> Option<Result<Json, Error>> {
-        Some(match (event, purpose) {
+        match (event, purpose) {
+            // A joining node starts only after this answer, so the answer cannot wait for the end of the change.
             (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
-                Ok(self.join_response(*node))
+                Some(Ok(self.join_response(*node)))
             }
-            (AgentEvent::ChangeEnded { change, ended }, _) if *change == running => match (ended, purpose) {
-                (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
-                (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
-                (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
-                    Err(Error::NodeDown { label: self.name(*silent) })
-                }
-                (
-                    ChangeOutcome::Aborted { silent },
-                    ChangePurpose::Admin(AdminChange::Remove { labels, force: true }),
-                ) if !self.is_alive(*silent) && !labels.contains(&self.name(*silent)) => {
-                    let label = self.name(*silent);
-                    Err(Error::ReceiverDown { leavers: labels.iter().chain([&label]).cloned().collect(), label })
-                }
-                (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
-            },
-            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => Err(Error::LeaderSteppedDown),
-            _ => return None,
-        })
+            (AgentEvent::ChangeEnded { change, ended }, _) if *change == running => {
+                Some(self.final_answer(ended, purpose))
+            }
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
+                Some(Err(Error::LeaderSteppedDown))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the answer to an RPC whose change has ended.
+    fn final_answer(&self, ended: &ChangeOutcome, purpose: &ChangePurpose) -> Result<Json, Error> {
+        match (ended, purpose) {
+            (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
+            (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
+            (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
+                Err(Error::NodeDown { label: self.name(*silent) })
+            }
+            (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Remove { labels, force: true }))
+                if !self.is_alive(*silent) && !labels.contains(&self.name(*silent)) =>
+            {
+                let label = self.name(*silent);
+                let leavers = labels.iter().chain([&label]).cloned().collect();
+                Err(Error::ReceiverDown { leavers, label })
+            }
+            (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
+        }
     }
 
     /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
     fn aborted(&self, silent: NodeId) -> Error {
-        let (label, agent) = (self.name(silent), self.node.agent());
+        let label = self.name(silent);
+        let agent = self.node.agent();
         if !self.is_alive(silent) || !agent.is_recovering(silent) {
             return Error::ChangeAborted { label };
         }
+
         let awaited: Vec<String> = agent.awaited_by(silent).into_iter().map(|node| self.name(node)).collect();
         if awaited.is_empty() {
             Error::ReceiverNotRestored { label }
@@ -222,9 +264,16 @@ impl NodeLoop {
     }
 
     fn join_response(&self, NodeId(number): NodeId) -> Json {
-        let (copies, vnodes) = (self.topology().record().copies, self.topology().record().vnodes);
-        let (cluster, book) = (self.cluster(), self.addresses.to_vec());
-        json!(JoinResponse { cluster, copies, vnodes, number, contact: self.me().0, book })
+        let topology = self.topology();
+        let response = JoinResponse {
+            cluster: self.cluster(),
+            copies: topology.record().copies,
+            vnodes: topology.record().vnodes,
+            number,
+            contact: self.me().0,
+            book: self.addresses.to_vec(),
+        };
+        json!(response)
     }
 
     /// Returns the result of an operator's command.
@@ -235,6 +284,7 @@ impl NodeLoop {
         let pairs: Vec<Json> = pairs.collect();
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
+
         match command {
             AdminChange::Remove { labels, force: false } => json!({ "removed": labels.join(","), "pairs": pairs }),
             AdminChange::Remove { labels, force: true } => {

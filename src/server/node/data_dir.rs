@@ -52,16 +52,17 @@ pub struct NodeDir {
 impl NodeDir {
     /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new cluster.
     pub fn open(settings: &NodeSettings, joined: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
-        let (copies, vnodes) =
-            joined.map_or((settings.config.copies, settings.config.vnodes), |it| (it.copies, it.vnodes));
-        let cluster_uid =
-            joined.and_then(|it| u64::from_str_radix(&it.cluster, 16).ok()).unwrap_or_else(boot_id::random);
+        let copies = joined.map_or(settings.config.copies, |joined| joined.copies);
+        let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
+        let joined_uid = joined.and_then(|joined| u64::from_str_radix(&joined.cluster, 16).ok());
+        let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);
         let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid };
         let (directory, labels) = match &settings.data_dir {
             Some(path) => Directory::open(path, &fresh)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
         };
         directory.check_flags(settings.copies, settings.vnodes)?;
+
         let given = settings.label();
         check_label(&given).map_err(Error::from)?;
         let label: Arc<str> = match &labels[..] {
@@ -70,12 +71,21 @@ impl NodeDir {
             [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
             _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
         };
-        let (settings, has_log) = (settings.clone(), Log::exists(&*directory.disk, &label)?);
-        let (topology, has_lost_ring) = (Topology::empty(copies, vnodes), false);
-        let mut dir =
-            NodeDir { directory, settings, label, number: None, has_log, topology, has_lost_ring, recovery_note: None };
+        let has_log = Log::exists(&*directory.disk, &label)?;
+        let mut dir = NodeDir {
+            directory,
+            settings: settings.clone(),
+            label,
+            number: None,
+            has_log,
+            topology: Topology::empty(copies, vnodes),
+            has_lost_ring: false,
+            recovery_note: None,
+        };
+
         let was_member = dir.directory.has_nodes();
         let has_lost_log = was_member && !has_log;
+        // The log may have held acknowledged writes, so only the operator can decide to go on without it.
         if has_lost_log && !dir.settings.config.recover_prefix {
             return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
         }
@@ -84,6 +94,7 @@ impl NodeDir {
             Log::mark_lost(&*dir.directory.disk, &dir.label)?;
             dir.has_log = true;
         }
+
         let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
         dir.topology = topology.unwrap_or(dir.topology);
         dir.number = dir.topology.find(&dir.label).map(|member| member.id);
@@ -96,13 +107,22 @@ impl NodeDir {
 
     /// Returns the number of a member whose last topology does not name it, if its log has lost the one that did.
     fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
-        let (label, directory, topology) = (self.label.to_string(), self.settings.place(), &self.topology);
+        let label = self.label.to_string();
+        let directory = self.settings.place();
+        let topology = &self.topology;
+
         // An earlier node of the same name has a lower number.
         let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
-        match own.filter(|own| is_rolled_back && own.node >= topology.record().next_node) {
-            Some(own) => Ok(own.node),
-            None if topology.epoch() == Epoch(0) => Err(NodeError::NoIdentity { label, directory }),
-            None => Err(NodeError::HasLeft { label, directory }),
+        // A number below `next_node` was given out before this topology, so that node has been removed.
+        if is_rolled_back
+            && let Some(own) = own
+            && own.node >= topology.record().next_node
+        {
+            Ok(own.node)
+        } else if topology.epoch() == Epoch(0) {
+            Err(NodeError::NoIdentity { label, directory })
+        } else {
+            Err(NodeError::HasLeft { label, directory })
         }
     }
 
@@ -117,7 +137,8 @@ impl NodeDir {
     /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
     fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
         let identity = LogIdentity { directory: self.label.to_string(), uid: self.uid() };
-        let (mut last, mut is_rolled_back) = (None, false);
+        let mut last = None;
+        let mut is_rolled_back = false;
         let (_, recovered) =
             Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| match record.body {
                 RecordBody::Topology { encoded } => last = Some(encoded),
@@ -183,8 +204,11 @@ impl NodeDir {
             // Every start has its own randomness.
             rng: RngStreams::new(boot_id::random()).stream(&format!("node {}", id.0)),
         };
+
         let (node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
-        recovered.rollback_note(&self.label).inspect(|note| (self.settings.print)(note));
+        if let Some(note) = recovered.rollback_note(&self.label) {
+            (self.settings.print)(&note);
+        }
         if self.directory.is_new {
             self.directory.finish_creation()?;
         }
@@ -197,9 +221,12 @@ impl NodeDir {
     /// Returns the topology that the node adopts unless its log has a newer one: a ring of itself, or an empty one.
     fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
         let Manifest { copies, vnodes, .. } = self.directory.format;
-        let (empty, next) = (Topology::empty(copies, vnodes).record().clone(), self.topology.next_record());
-        let (members, voters) = (vec![Member { id, label: Arc::clone(&self.label), vnodes }], vec![id]);
-        if is_founder || self.has_lost_ring && self.settings.is_alone {
+        let empty = Topology::empty(copies, vnodes).record().clone();
+        let next = self.topology.next_record();
+        let members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
+        let voters = vec![id];
+
+        if is_founder || (self.has_lost_ring && self.settings.is_alone) {
             // No other node is left to tell it the ring.
             TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters, ..empty }
         } else if self.settings.is_alone && next.next_members() == members && next.voters != voters {

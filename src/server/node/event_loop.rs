@@ -79,22 +79,26 @@ pub struct NodeLoop {
 impl NodeLoop {
     /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
     pub fn open(dir: NodeDir, number: Option<NodeId>, address: &str) -> Result<(NodeLoop, NodeHandle), NodeError> {
-        let (me, clock) = (number.unwrap_or(NodeId(1)), MonotonicClock::start());
-        let (now, mut addresses) = (Now::new(clock.now(), wall_clock()), dir.load_addresses()?);
-        addresses.set_own(PeerAddr {
-            node: me,
-            label: dir.label.to_string(),
-            address: address.into(),
-            since: now.wall,
-        });
+        let me = number.unwrap_or(NodeId(1));
+        let clock = MonotonicClock::start();
+        let now = Now::new(clock.now(), wall_clock());
+        let mut addresses = dir.load_addresses()?;
+        let own = PeerAddr { node: me, label: dir.label.to_string(), address: address.into(), since: now.wall };
+        addresses.set_own(own);
+
         let others = || addresses.0.values().filter(|peer| peer.node != me);
-        let node = dir.open_node(me, number.is_none(), others().next().map(|peer| peer.node), now)?;
+        let contact = others().next().map(|peer| peer.node);
+        let node = dir.open_node(me, number.is_none(), contact, now)?;
+
         let mut peers = Peers { cluster: dir.cluster(), links: BTreeMap::new(), print: dir.settings.print };
-        others().for_each(|peer| peers.set_address(peer.clone()));
+        for peer in others() {
+            peers.set_address(peer.clone());
+        }
         // If this fails, the peers send their addresses again.
         let _ = dir.save_addresses(&addresses);
-        let ((sender, inputs), identity) =
-            (sync_channel(MAX_INPUTS), Identity { cluster: dir.cluster(), node: Some(me) });
+
+        let (sender, inputs) = sync_channel(MAX_INPUTS);
+        let identity = Identity { cluster: dir.cluster(), node: Some(me) };
         let mut event_loop = NodeLoop {
             node,
             dir,
@@ -152,6 +156,7 @@ impl NodeLoop {
         if matches!(&*self.topology().nodes(), [only] if only.id == self.me()) {
             self.node.hurry(&self.now());
         }
+
         loop {
             self.receive_inputs();
             let now = self.now();
@@ -159,6 +164,7 @@ impl NodeLoop {
                 self.node.on_time(&now);
             }
             self.flush_outputs();
+
             if !self.is_member {
                 self.update_membership();
             }
@@ -168,29 +174,34 @@ impl NodeLoop {
                 self.announce(now.monotonic);
             }
             if let Some(exit) = self.exit(now.monotonic) {
-                return self.close().map(|()| exit);
+                self.close()?;
+                return Ok(exit);
             }
         }
     }
 
     /// Begins a graceful stop: the running operations may still end.
     pub fn stop(&mut self) {
-        if !mem::replace(&mut self.is_stopping, true) {
+        if !self.is_stopping {
+            self.is_stopping = true;
             self.node.leave(&self.now());
         }
     }
 
     /// Returns the reason to end, once there is one and the node's work is done.
     fn exit(&mut self, now: Time) -> Option<NodeExit> {
-        let (me, agent, is_idle) = (self.me(), self.node.agent(), self.node.tasks().len() == 0);
+        let me = self.me();
+        let agent = self.node.agent();
+        let is_idle = self.node.tasks().len() == 0;
         if !self.is_removed(me) && !agent.membership().is_removed(me) {
             return (self.is_stopping && is_idle).then_some(NodeExit::Stopped);
         }
         if !self.is_member && !self.is_stopping {
             return Some(NodeExit::JoinAborted);
         }
+
         if self.left_at.is_none() {
-            // It may know this only from gossip. Its next start needs the topology that says so.
+            // The node may know of its removal only from gossip. Its next start needs the topology that says so.
             for &to in self.addresses.0.keys().filter(|node| **node != me) {
                 let body = Body::Agent(AgentMessage::Fetch);
                 self.send_all(&[Envelope {
@@ -204,9 +215,11 @@ impl NodeLoop {
                 }]);
             }
         }
+
         // Others may still ask it, and it may lead the change that removes it.
         let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
-        (now >= self.left_at.get_or_insert(now).plus(linger) && is_idle).then_some(NodeExit::Left)
+        let left_at = *self.left_at.get_or_insert(now);
+        (now >= left_at.plus(linger) && is_idle).then_some(NodeExit::Left)
     }
 
     /// Returns true if `node` was in the ring, and is no longer.
@@ -233,6 +246,8 @@ impl NodeLoop {
             Err(RecvTimeoutError::Timeout) => return,
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
         }
+
+        // Further inputs share the commit of the first. The limit keeps a flood from delaying that commit for ever.
         for _ in 0..MAX_INPUTS_PER_COMMIT {
             let Ok(input) = self.inputs.try_recv() else { return };
             self.on_input(input);
@@ -241,10 +256,14 @@ impl NodeLoop {
 
     fn on_input(&mut self, input: NodeInput) {
         match input {
-            NodeInput::Frames(frames, _permit) => frames.into_iter().for_each(|frame| match frame {
-                Frame::Envelope(envelope) => self.on_envelope(envelope),
-                Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
-            }),
+            NodeInput::Frames(frames, _permit) => {
+                for frame in frames {
+                    match frame {
+                        Frame::Envelope(envelope) => self.on_envelope(envelope),
+                        Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
+                    }
+                }
+            }
             NodeInput::Request(request, _permit) => self.on_request(request),
             NodeInput::Run(task) => task(self),
         }
@@ -255,26 +274,38 @@ impl NodeLoop {
     /// Nodes that were removed by force and started again may have formed a second cluster. Its epoch can be the
     /// higher one, so its topology would replace the true one, and could clear all keys.
     fn on_envelope(&mut self, envelope: Envelope) {
-        let (now, from) = (self.now(), envelope.from);
+        let now = self.now();
+        let from = envelope.from;
         if !self.is_removed(from) {
             self.heard_at.insert(from, now.monotonic);
         } else if !self.heard_at.contains_key(&from) {
-            return self.node.turn_away(&now, envelope);
+            self.node.turn_away(&now, envelope);
+            return;
         }
         self.node.receive(&now, envelope);
     }
 
     pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
-        let (me, own) = (self.me(), self.addresses.get(self.me()).cloned());
+        let me = self.me();
+        let own = self.addresses.get(me).cloned();
         let changed = self.addresses.merge(heard);
-        let moved = changed.iter().filter(|node| **node != me).filter_map(|node| self.addresses.get(*node));
-        moved.for_each(|peer| self.peers.set_address(peer.clone()));
-        if let Some(own) = own.filter(|_| changed.contains(&me)) {
+
+        for &node in &changed {
+            if node != me
+                && let Some(peer) = self.addresses.get(node)
+            {
+                self.peers.set_address(peer.clone());
+            }
+        }
+        if changed.contains(&me)
+            && let Some(own) = own
+        {
             // An earlier process of this node had a clock that was ahead.
             self.addresses.set_own(own);
         }
         if !changed.is_empty() {
             let _ = self.dir.save_addresses(&self.addresses);
+            // The peers hear of the change in this turn of the loop.
             self.announce_at = Time(0);
         }
     }
@@ -284,6 +315,7 @@ impl NodeLoop {
         self.announce_at = now.plus(ANNOUNCE_INTERVAL);
         self.dir.save_marks(&self.node);
         self.heard_at.retain(|_, heard_at| now.since(*heard_at) < MAX_LINGER);
+
         // A removed node is forgotten one announcement later: it has to hear of its removal first.
         for node in mem::take(&mut self.removed) {
             if self.is_removed(node) {
@@ -292,15 +324,19 @@ impl NodeLoop {
             }
         }
         self.removed = self.addresses.0.keys().copied().filter(|node| self.is_removed(*node)).collect();
+
         let mut frame = Vec::new();
         if PeerList(self.addresses.to_vec()).encode(&mut frame).is_ok() {
-            self.peers.links.keys().for_each(|node| self.peers.send(*node, frame.clone()));
+            for &node in self.peers.links.keys() {
+                self.peers.send(node, frame.clone());
+            }
         }
     }
 
     /// Handles the node's outputs and commits, until it has no more. Then sends its messages.
     fn flush_outputs(&mut self) {
-        let (mut envelopes, mut outputs) = (Vec::new(), Vec::new());
+        let mut envelopes = Vec::new();
+        let mut outputs = Vec::new();
         loop {
             self.node.swap_outputs(&mut outputs);
             let is_quiet = outputs.is_empty();
@@ -320,7 +356,8 @@ impl NodeLoop {
             }
             // A commit begins only after the node has received all messages to itself.
             if is_quiet && self.node.begin_commit().is_none() {
-                return self.send_all(&envelopes);
+                self.send_all(&envelopes);
+                return;
             }
             self.node.commit(&self.now());
         }
@@ -338,17 +375,21 @@ impl NodeLoop {
                 self.peers.send(envelope.to, mem::take(batch));
             }
         }
-        batches.into_iter().for_each(|(to, batch)| self.peers.send(to, batch));
+        for (to, batch) in batches {
+            self.peers.send(to, batch);
+        }
     }
 
     /// Records a clean stop in the log, and closes it.
     fn close(self) -> Result<(), Error> {
         let store = self.node.replica().store();
+        // The closing record says that all before it was synced, so a sync comes first.
         // A failed log reports its error in the last sync.
         let _ = store.sync();
         let _ = store.log_close(self.now().wall);
         let _ = store.log_boot(None);
         store.sync()?;
+
         self.dir.save_marks(&self.node);
         self.peers.finish();
         Ok(())
@@ -357,8 +398,14 @@ impl NodeLoop {
 
 impl NodeFacts for NodeLoop {
     fn name(&self, node: NodeId) -> String {
-        let label = self.topology().label(node).map(|label| label.to_string());
-        label.or_else(|| Some(self.addresses.get(node)?.label.clone())).unwrap_or_else(|| node.0.to_string())
+        if let Some(label) = self.topology().label(node) {
+            return label.to_string();
+        }
+        // A node that is not in the ring may still be in the address book.
+        match self.addresses.get(node) {
+            Some(peer) => peer.label.clone(),
+            None => node.0.to_string(),
+        }
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

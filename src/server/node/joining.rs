@@ -27,13 +27,15 @@ pub fn find_identity(
     rejoins: bool,
 ) -> Result<(NodeDir, Option<NodeId>), NodeError> {
     let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
-    if let Some(contact) = settings.flags.join.as_ref().filter(|_| !exists && settings.config.recover_prefix) {
+    if !exists && settings.config.recover_prefix {
+        let Some(contact) = &settings.flags.join else {
+            // The operator means to rebuild a member, and would get a second cluster that acknowledges writes.
+            return Err(NodeError::NothingToRecover { directory: settings.place() });
+        };
         exists = reclaim_identity(settings, contact, address)?;
-    } else if !exists && settings.config.recover_prefix {
-        // The operator means to rebuild a member, and would get a second cluster that acknowledges writes.
-        return Err(NodeError::NothingToRecover { directory: settings.place() });
     }
-    let (dir, joined) = if let Some(contact) = settings.flags.join.clone().filter(|_| !exists) {
+
+    let (dir, joined) = if !exists && let Some(contact) = settings.flags.join.clone() {
         // A new directory takes its settings from the cluster, so the join comes first.
         check_label(&settings.label()).map_err(Error::from)?;
         let joined = join(settings, &[contact], None, address)?;
@@ -43,20 +45,23 @@ pub fn find_identity(
         let known = dir.load_addresses()?;
         let others = known.0.values().map(|peer| &peer.address).filter(|other| *other != address);
         let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
-        if let Some(number) = dir.number.filter(|_| !rejoins) {
+        if !rejoins && let Some(number) = dir.number {
             find_peers(&dir, known, contacts, number, address)?;
             return Ok((dir, Some(number)));
         }
-        if !exists || !dir.has_log && contacts.is_empty() {
+        if !exists || (!dir.has_log && contacts.is_empty()) {
             (settings.print)(&format!("starting a new cluster; to add a node: kvsim node PORT --join {address}"));
             return Ok((dir, None));
         }
+
         let joined = join(settings, &contacts, Some(&dir), address)?;
         if dir.has_log {
+            // The log is from a join that did not finish. The node has a new number now, and starts empty.
             dir.directory.remove_node(&dir.label)?;
         }
         (dir, joined)
     };
+
     let mut addresses = AddressBook::default();
     addresses.merge(&joined.book);
     dir.save_addresses(&addresses)?;
@@ -70,11 +75,13 @@ fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Re
     let answer = answer.map_err(|error| no_contact(error.to_string()))?;
     let member: Option<JoinResponse> = serde_json::from_value(answer).map_err(|error| no_contact(error.to_string()))?;
     let Some(member) = member else { return Ok(false) };
+
     let mut addresses = AddressBook::default();
     addresses.merge(&member.book);
     // The address that the cluster knows wins, so that a process which still runs there is found.
-    let (node, label) = (NodeId(member.number), settings.label());
-    addresses.merge(&[PeerAddr { node, label, address: address.to_owned(), since: Time(0) }]);
+    let own =
+        PeerAddr { node: NodeId(member.number), label: settings.label(), address: address.to_owned(), since: Time(0) };
+    addresses.merge(&[own]);
     NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
     Ok(true)
 }
@@ -88,16 +95,29 @@ fn find_peers(
     number: NodeId,
     address: &str,
 ) -> Result<(), NodeError> {
-    let (cluster, directory) = (dir.cluster(), dir.settings.place());
+    let cluster = dir.cluster();
+    let directory = dir.settings.place();
     let ask = move |address: &str, node| Rpc::new(RpcRequest::Peers).send(address, Some(Identity { cluster, node }));
+
+    // All contacts are asked at once, so that the timeouts of those that hang do not add up.
     let (sender, answers) = channel();
-    for (contact, sender) in contacts.into_iter().zip(std::iter::repeat(sender)) {
-        thread::spawn(move || drop(sender.send((ask(&contact, None), contact))));
+    for contact in contacts {
+        let sender = sender.clone();
+        thread::spawn(move || {
+            let answer = ask(&contact, None);
+            let _ = sender.send((answer, contact));
+        });
     }
+    // The loop below ends only when all senders are dropped.
+    drop(sender);
+
     for (answer, address) in answers {
         match answer {
             Ok(_) if dir.settings.is_alone => return Err(NodeError::NotAlone { address }),
-            Ok(peers) => drop(known.merge(&serde_json::from_value::<Vec<PeerAddr>>(peers).unwrap_or_default())),
+            Ok(peers) => {
+                let peers: Vec<PeerAddr> = serde_json::from_value(peers).unwrap_or_default();
+                known.merge(&peers);
+            }
             // A member that accepts the connection and then hangs is still there.
             Err(RpcError::Transport(ureq::Error::Timeout(step)))
                 if dir.settings.is_alone && step != ureq::Timeout::Connect =>
@@ -110,15 +130,20 @@ fn find_peers(
             Err(_) => {}
         }
     }
+
+    // If the node has moved, its earlier process may still run at the old address.
     if let Some(PeerAddr { label, address, .. }) = known.get(number).filter(|own| own.address != address).cloned() {
         // A process that was started together with this one, from a copy of the directory, may not listen yet.
         for nth in 0..DUPLICATE_TRIES {
-            thread::sleep(if nth == 0 { Duration::ZERO } else { RETRY_DELAY });
+            if nth > 0 {
+                thread::sleep(RETRY_DELAY);
+            }
             if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_))) {
                 return Err(NodeError::Running { label, address, directory });
             }
         }
     }
+
     match dir.save_addresses(&known) {
         // The old file stays, and the peers send the rest again.
         Err(StorageError::NoRoom { .. }) => Ok(()),
@@ -155,15 +180,18 @@ fn join(
 ) -> Result<JoinResponse, NodeError> {
     let label = dir.map_or_else(|| settings.label(), |dir| dir.label.to_string());
     let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: address.to_owned() });
-    let (cluster, clock) = (dir.map(|dir| Identity { cluster: dir.cluster(), node: None }), MonotonicClock::start());
+    let cluster = dir.map(|dir| Identity { cluster: dir.cluster(), node: None });
+    let clock = MonotonicClock::start();
+
     loop {
         let mut last_error = None;
         for address in contacts.iter().cloned() {
             last_error = match rpc.send(&address, cluster) {
                 Ok(response) => {
-                    let why = |error| format!("invalid reply to the join request ({error})");
-                    return serde_json::from_value(response)
-                        .map_err(|it| NodeError::NoContact { address, why: why(it) });
+                    return serde_json::from_value(response).map_err(|error| {
+                        let why = format!("invalid reply to the join request ({error})");
+                        NodeError::NoContact { address, why }
+                    });
                 }
                 Err(RpcError::Refused(refusal)) => {
                     // A joining node has no data that could have changed.
@@ -174,8 +202,9 @@ fn join(
                     if can_rebuild && refusal == own_name_taken {
                         return Err(NodeError::NameTaken { label, address });
                     }
-                    if !refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code)) || clock.now() >= JOIN_TIMEOUT
-                    {
+
+                    let is_transient = refusal.code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
+                    if !is_transient || clock.now() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(refusal));
                     }
                     (settings.print)(&format!("{address} replied: {refusal}; retrying"));
@@ -185,7 +214,10 @@ fn join(
                 Err(error) => Some(NodeError::NoContact { address, why: error.to_string() }),
             };
         }
-        if let Some(error) = last_error.filter(|_| clock.now() >= CONTACT_TIMEOUT) {
+
+        if let Some(error) = last_error
+            && clock.now() >= CONTACT_TIMEOUT
+        {
             return Err(error);
         }
         thread::sleep(RETRY_DELAY);

@@ -25,9 +25,10 @@ pub struct PeerConnection {
 impl PeerConnection {
     /// Prepares a connection to `node` at `address`. The first batch opens it.
     pub fn new(address: &str, node: Identity, timeout: Duration) -> PeerConnection {
-        let headers = node.headers().into_iter();
-        let headers: String =
-            headers.map(|(name, it)| format!("{name}: {}\r\n", it.as_bytes().escape_ascii())).collect();
+        let mut headers = String::new();
+        for (name, value) in node.headers() {
+            headers += &format!("{name}: {}\r\n", value.as_bytes().escape_ascii());
+        }
         let head = format!("POST /peer/frames HTTP/1.1\r\nHost: {address}\r\n{headers}Content-Length: ");
         PeerConnection { address: address.to_owned(), head, timeout, stream: None, request: Vec::new() }
     }
@@ -37,12 +38,15 @@ impl PeerConnection {
         self.request.clear();
         write!(self.request, "{}{}\r\n\r\n", self.head, batch.len())?;
         self.request.extend_from_slice(batch);
-        match self.stream.take().map(|stream| self.exchange(stream)) {
-            // The peer has closed the connection since the last batch. Frames that arrive twice do no harm.
-            Some(Err(error)) if CLOSED.contains(&error.kind()) => {}
-            Some(result) => return result,
-            None => {}
+
+        if let Some(stream) = self.stream.take() {
+            match self.exchange(stream) {
+                // The peer has closed the connection since the last batch. Frames that arrive twice do no harm.
+                Err(error) if CLOSED.contains(&error.kind()) => {}
+                result => return result,
+            }
         }
+
         let address = self.address.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
         let stream = TcpStream::connect_timeout(&address, self.timeout)?;
         stream.set_nodelay(true)?;
@@ -54,15 +58,22 @@ impl PeerConnection {
     /// Sends the request and reads the answer. Keeps the stream only if the whole answer was read.
     fn exchange(&mut self, mut stream: TcpStream) -> io::Result<u16> {
         stream.write_all(&self.request)?;
-        let (mut answer, mut part) = (Vec::new(), [0; MAX_ANSWER_BYTES]);
+
+        let mut answer = Vec::new();
+        let mut part = [0; MAX_ANSWER_BYTES];
         while !answer.ends_with(b"\r\n\r\n") {
-            let count @ 1.. = stream.read(&mut part)? else { return Err(ErrorKind::UnexpectedEof.into()) };
+            let count = stream.read(&mut part)?;
+            if count == 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
             answer.extend_from_slice(&part[..count]);
+
             // The status follows `HTTP/1.1 `.
-            match answer.get(9..12).and_then(|status| str::from_utf8(status).ok()).map(str::parse) {
-                Some(Ok(ACCEPTED)) if answer.len() <= MAX_ANSWER_BYTES => {}
-                Some(status) => return status.map_err(|_| ErrorKind::InvalidData.into()),
-                None => {}
+            let Some(status) = answer.get(9..12).and_then(|status| str::from_utf8(status).ok()) else { continue };
+            match status.parse::<u16>() {
+                Ok(ACCEPTED) if answer.len() <= MAX_ANSWER_BYTES => {}
+                // The rest of this answer stays unread, so the stream cannot be used again.
+                status => return status.map_err(|_| ErrorKind::InvalidData.into()),
             }
         }
         self.stream = Some(stream);

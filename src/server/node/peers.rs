@@ -43,26 +43,37 @@ type QueuedFrames = (Vec<u8>, OwnedSemaphorePermit);
 impl Peers {
     /// Sends to the peer at this address from now on.
     pub fn set_address(&mut self, peer: PeerAddr) {
-        let (node, address, print) = (peer.node, peer.address.clone(), self.print);
-        if self.links.get(&node).is_none_or(|link| link.address != address) {
-            let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
-            let connection =
-                PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
-            let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
-            let (budget, has_reported_unsent) = (ByteBudget::new(MAX_QUEUED_BYTES), Cell::new(false));
-            self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent, thread });
+        let node = peer.node;
+        let address = peer.address.clone();
+        if self.links.get(&node).is_some_and(|link| link.address == address) {
+            return;
         }
+
+        let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
+        let connection = PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
+        let print = self.print;
+        let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
+        let budget = ByteBudget::new(MAX_QUEUED_BYTES);
+        // This drops the link to the old address, whose thread then ends.
+        self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent: Cell::new(false), thread });
     }
 
     /// Queues frames for a node. They are lost if its address is unknown or its queue is full.
     pub fn send(&self, to: NodeId, frames: Vec<u8>) {
-        let Some(link) = self.links.get(&to).filter(|_| !frames.is_empty()) else { return };
-        let _ = link.budget.reserve(frames.len()).map(|permit| link.queue.try_send((frames, permit)));
+        if frames.is_empty() {
+            return;
+        }
+        let Some(link) = self.links.get(&to) else { return };
+        let Some(permit) = link.budget.reserve(frames.len()) else { return };
+        let _ = link.queue.try_send((frames, permit));
     }
 
     /// Tells the user that a message to a node could not be encoded. It does so once, because the message is repeated.
     pub fn report_unsent(&self, to: NodeId, label: &str, error: FrameError) {
-        if self.links.get(&to).is_some_and(|link| !link.has_reported_unsent.replace(true)) {
+        if let Some(link) = self.links.get(&to)
+            && !link.has_reported_unsent.get()
+        {
+            link.has_reported_unsent.set(true);
             (self.print)(&format!("a message to node {label} was not sent: {error}"));
         }
     }
@@ -71,7 +82,9 @@ impl Peers {
     pub fn finish(self) {
         // All queues are closed first, so that the threads finish at the same time.
         let threads: Vec<JoinHandle<()>> = self.links.into_values().map(|link| link.thread).collect();
-        threads.into_iter().for_each(|thread| drop(thread.join()));
+        for thread in threads {
+            let _ = thread.join();
+        }
     }
 }
 
@@ -84,13 +97,18 @@ fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer:
         {
             batch.extend_from_slice(&more);
         }
+
         let Ok(status) = connection.post(&batch) else {
             // The frames that have waited meanwhile would come too late as well.
             queue.try_iter().for_each(drop);
             continue;
         };
+        if status == last_status {
+            continue;
+        }
+        last_status = status;
+
         let why = match status {
-            _ if std::mem::replace(&mut last_status, status) == status => continue,
             400 => "it cannot decode this node's messages; run the same version of kvsim on all nodes",
             421 => "a different node is listening at that address",
             _ => continue,

@@ -70,8 +70,8 @@ impl Rpc {
 
     /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node may answer.
     pub fn send(&self, address: &str, node: Option<Identity>) -> Result<Json, RpcError> {
-        let request =
-            NodeRequest { method: "POST", path: "/peer/join".into(), body: sorted(json!(self)).to_string().into() };
+        let body = sorted(json!(self)).to_string();
+        let request = NodeRequest { method: "POST", path: "/peer/join".into(), body: body.into() };
         let response = request.send(&self.agent(), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);
@@ -89,9 +89,14 @@ impl Rpc {
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => Duration::from_secs(20),
             RpcRequest::Change(_) => Duration::from_secs(120),
         });
-        let config = agent_config().timeout_connect(timeout);
-        let config = config.timeout_send_request(timeout).timeout_send_body(timeout);
-        config.timeout_recv_response(timeout).timeout_recv_body(timeout).build().into()
+        agent_config()
+            .timeout_connect(timeout)
+            .timeout_send_request(timeout)
+            .timeout_send_body(timeout)
+            .timeout_recv_response(timeout)
+            .timeout_recv_body(timeout)
+            .build()
+            .into()
     }
 }
 

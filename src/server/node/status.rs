@@ -17,11 +17,15 @@ use crate::storage::StorageError;
 impl NodeLoop {
     /// Returns the page `/status`, `/ring` or `/members`.
     pub fn view(&self, view: StatusView) -> Json {
-        let (topology, agent) = (self.topology(), self.node.agent());
+        let topology = self.topology();
+        let record = topology.record();
+        let stage = topology.stage().map(Stage::name);
+        let agent = self.node.agent();
+        let counts = &self.operations;
         // Counting locks every shard of the table, and only one page needs it.
         let stats = LazyCell::new(|| self.node.replica().store().stats());
-        let (record, stage, counts) = (topology.record(), topology.stage().map(Stage::name), &self.operations);
         let address = |node| self.addresses.get(node).map(|peer| &peer.address);
+
         match view {
             StatusView::Status => json!({
                 "node": &*self.dir.label, "number": self.me().0, "address": address(self.me()), "state": self.state(),
@@ -47,10 +51,11 @@ impl NodeLoop {
             }
             StatusView::Members => {
                 let member = |MemberView { node, state, phi, incarnation, epoch, .. }| {
+                    let is_in_ring = record.members.iter().any(|member| member.id == node);
                     json!({
                         "node": self.name(node), "number": node.0, "address": address(node),
                         "standing": state.name(), "phi": phi, "incarnation": incarnation, "epoch": epoch.0,
-                        "in_ring": record.members.iter().any(|it| it.id == node), "voter": record.voters.contains(&node),
+                        "in_ring": is_in_ring, "voter": record.voters.contains(&node),
                     })
                 };
                 let members = agent.view(self.now().monotonic).into_iter().map(member);
@@ -61,20 +66,26 @@ impl NodeLoop {
 
     /// Returns the cluster as this node sees it. It knows the figures and the views of no other node.
     pub fn snapshot(&self) -> Recording {
-        let (topology, label) = (self.topology(), |node| self.name(node).into());
+        let topology = self.topology();
+        let label = |node| self.name(node).into();
         let view = view_of(&self.node, self.now().monotonic, label);
+        let own_state = self.state();
+
         let mut events = vec![RecordedEvent::ring(&topology)];
         for member in topology.nodes() {
-            let state = match self.state() {
-                own if member.id == self.me() && own != "serving" => own,
-                _ if view.dead.contains(&member.label) => "down",
-                _ if view.suspects.contains(&member.label) => "suspect",
-                _ => "up",
+            let state = if member.id == self.me() && own_state != "serving" {
+                own_state
+            } else if view.dead.contains(&member.label) {
+                "down"
+            } else if view.suspects.contains(&member.label) {
+                "suspect"
+            } else {
+                "up"
             };
             events.push(RecordedEvent::Node { node: member.label, state, faults: Vec::new() });
         }
-        events
-            .extend([figures_event(&self.node, label), RecordedEvent::Beliefs { nodes: vec![label(self.me())], view }]);
+        events.push(figures_event(&self.node, label));
+        events.push(RecordedEvent::Beliefs { nodes: vec![label(self.me())], view });
         Recording::of_state(format!("The cluster as node {} sees it", self.dir.label), events)
     }
 
@@ -90,13 +101,17 @@ impl NodeLoop {
 
     /// Returns the metrics in the text format of Prometheus.
     pub fn metrics(&self) -> String {
-        let (agent, counts) = (self.node.agent(), &self.operations);
-        let (stats, hints) = (self.node.replica().store().stats(), self.node.hints().counts());
+        let agent = self.node.agent();
+        let counts = &self.operations;
+        let stats = self.node.replica().store().stats();
+        let hints = self.node.hints().counts();
+
         let ended = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         let ended = ended.map(|(ending, count)| (format!("{{ending=\"{ending}\"}}"), count));
         let reads = [("{from=\"cache\"}", stats.hits), ("{from=\"log\"}", stats.misses)];
         let late = self.node.late_answers();
         let up = agent.view(self.now().monotonic).iter().filter(|member| member.state <= MemberState::Suspect).count();
+
         [
             family("operations_total", "Operations that this node coordinated, by outcome.", ended),
             figure("operations_in_flight", "Operations in flight.", self.node.tasks().len() as u64),

@@ -35,13 +35,18 @@ impl JobBatch {
     pub fn begin(&mut self, jobs: Vec<Job>, now: Time, unix_now: Time) -> Vec<Key> {
         self.keys.begin(now, unix_now);
         self.jobs = jobs;
-        let mut needed = Vec::new();
+
         // If not all values fit, the largest requests go without.
         let mut smallest_first: Vec<&Job> = self.jobs.iter().collect();
         smallest_first.sort_by_key(|job| job.reply_to.bytes.checked_ilog2());
+        let mut needed = Vec::new();
         for Job { kind, .. } in smallest_first {
-            let read = kind.calls().filter(|call| call.reads()).flat_map(RedisCall::keys).chain(kind.watched_keys());
-            read.filter(|key| self.keys.announce(key)).for_each(|key| needed.push(key));
+            let read = kind.calls().filter(|call| call.reads()).flat_map(RedisCall::keys);
+            for key in read.chain(kind.watched_keys()) {
+                if self.keys.announce(&key) {
+                    needed.push(key);
+                }
+            }
         }
         needed
     }
@@ -51,13 +56,19 @@ impl JobBatch {
         for Job { kind, .. } in &self.jobs {
             self.keys.job_bytes = 0;
             let early_reply = self.handle_watches(kind).unwrap_or_else(|error| Some(Resp::Error(error)));
-            for call in kind.calls().take_while(|_| early_reply.is_none()) {
-                let Handler::Keys { run, .. } = call.command.handler else { unreachable!("others are not batched") };
-                self.keys.running = self.replies.len();
-                self.replies.push(run(&call.args, &mut self.keys).unwrap_or_else(Resp::Error));
+            if early_reply.is_none() {
+                for call in kind.calls() {
+                    let Handler::Keys { run, .. } = call.command.handler else {
+                        unreachable!("others are not batched")
+                    };
+                    // Each write records its command, so that a failed write can replace that command's reply.
+                    self.keys.running = self.replies.len();
+                    self.replies.push(run(&call.args, &mut self.keys).unwrap_or_else(Resp::Error));
+                }
             }
             self.early_replies.push(early_reply);
         }
+
         self.watched_keys.note_writes(self.keys.writes.iter().map(|write| &write.key));
         &self.keys.writes
     }
@@ -68,7 +79,9 @@ impl JobBatch {
             JobKind::One(_) => {}
             JobKind::Watch { keys, into } => {
                 let watches = keys.iter().map(|key| Ok(self.watched_keys.watch(key, self.keys.version(key)?)));
-                into.borrow_mut().extend(watches.collect::<Result<Vec<_>, String>>()?);
+                // If one key could not be fetched, none is watched.
+                let watches = watches.collect::<Result<Vec<_>, String>>()?;
+                into.borrow_mut().extend(watches);
                 return Ok(Some(OK));
             }
             JobKind::Transaction { watched, .. } => {
@@ -84,11 +97,17 @@ impl JobBatch {
 
     /// Takes the results of the writes, in their order, and passes the reply of each job to `reply`.
     pub fn finish<T>(&mut self, results: Vec<Result<T, Error>>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
-        let failed = results.iter().enumerate().filter_map(|(nth, result)| Some((nth, result.as_ref().err()?)));
-        let failed: BTreeMap<_, _> = failed.map(|(nth, error)| (nth, error.diagnostic())).collect();
+        let mut failed = BTreeMap::new();
+        for (nth, result) in results.iter().enumerate() {
+            if let Err(error) = result {
+                failed.insert(nth, error.diagnostic());
+            }
+        }
         if !failed.is_empty() {
             self.report_failures(&failed);
         }
+
+        // The replies are in the order of the commands, so each job takes as many as it has run.
         let mut replies = self.replies.drain(..);
         for (job, early_reply) in self.jobs.drain(..).zip(self.early_replies.drain(..)) {
             let mut next = || replies.next().unwrap_or(Resp::Nil);
@@ -120,9 +139,10 @@ impl JobBatch {
                 } else {
                     error.to_string()
                 };
-                for index in readers.into_iter().map(|(index, _)| index).chain([*command]) {
+                for (index, _) in readers {
                     self.replies[index] = Resp::Error(error.clone());
                 }
+                self.replies[*command] = Resp::Error(error);
             }
             first += writes.len();
         }
@@ -149,6 +169,7 @@ fn partial(error: &Diagnostic, detail: &str) -> String {
 
 /// The most keys to fetch at once. Their values are in memory before the [`WorkingSet`] can refuse them.
 pub const KEYS_PER_FETCH: usize = 256;
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

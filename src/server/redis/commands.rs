@@ -91,8 +91,15 @@ impl RedisCommand {
     /// Returns the indexes of the keys among `count` arguments.
     pub fn key_indexes(&self, count: usize) -> StepBy<Range<usize>> {
         let (first, last, step) = self.keys;
-        let end = if last < 0 { count.saturating_add_signed(last as isize + 1) } else { last as usize + 1 };
-        (first..if first == 0 { 0 } else { end.min(count) }).step_by(step.max(1))
+        let end = if first == 0 {
+            0
+        } else if last < 0 {
+            count.saturating_add_signed(last as isize + 1)
+        } else {
+            last as usize + 1
+        };
+        // A command without keys has a step of 0, on which `step_by` panics.
+        (first..end.min(count)).step_by(step.max(1))
     }
 
     /// Returns true if the command may write its keys.
@@ -114,8 +121,10 @@ impl RedisCommand {
 /// Finds the command that `args` begin with, and checks its arity. If a client repeats its `last` command, and that is on keys
 /// (so it has no subcommands), the search is skipped.
 pub fn look_up(args: &[Bytes], last: Option<&'static RedisCommand>) -> Result<&'static RedisCommand, String> {
-    let repeated = last.filter(|last| last.keys != table::NO_KEYS && is(&args[0], last.name));
-    let command = repeated.map_or_else(|| table::resolve(args), Ok)?;
+    let command = match last {
+        Some(last) if last.keys != table::NO_KEYS && is(&args[0], last.name) => last,
+        _ => table::resolve(args)?,
+    };
     if command.accepts(args.len()) { Ok(command) } else { Err(wrong_arity(command.name)) }
 }
 
@@ -137,7 +146,8 @@ fn command_name(args: &[Bytes]) -> String {
 fn parse_key(arg: &[u8]) -> Result<Key, String> {
     Key::new(arg).map_err(|_| {
         let (_, name) = database_of(arg);
-        format!("ERR {}", LimitError::Key { len: name.len(), max: Key::MAX_LEN + name.len() - arg.len() })
+        let prefix_len = arg.len() - name.len();
+        format!("ERR {}", LimitError::Key { len: name.len(), max: Key::MAX_LEN - prefix_len })
     })
 }
 

@@ -76,7 +76,9 @@ impl Connections {
 
     /// Has the event loop attend to a connection before the turn ends.
     pub fn mark(&mut self, slot: usize) {
-        if !std::mem::replace(&mut self.at(slot).is_marked, true) {
+        let connection = self.at(slot);
+        if !connection.is_marked {
+            connection.is_marked = true;
             self.marked.push(slot);
         }
     }
@@ -104,6 +106,7 @@ impl Connections {
     /// Counts a connection's buffers again, and evicts clients while all hold too much. Returns the number evicted.
     pub fn enforce_memory(&mut self, slot: usize) -> u64 {
         self.recount(slot);
+
         let mut evicted = 0;
         while self.buffered + self.running > MAX_CLIENT_MEMORY
             && let Some((largest, connection)) = self.iter().max_by_key(|(_, connection)| connection.counted)
@@ -114,6 +117,7 @@ impl Connections {
             self.recount(largest);
             evicted += 1;
         }
+
         self.at(slot).replies.is_memory_short = self.buffered + self.running > MAX_CLIENT_MEMORY / 2;
         evicted
     }
@@ -160,17 +164,14 @@ pub struct InputState {
 
 impl Connection {
     pub fn new(stream: TcpStream, session: RespSession) -> Connection {
-        let (parser, input) = Default::default();
-        let replies = ReplyQueue { recent_length: FIRST_LENGTH, ..ReplyQueue::default() };
-        let (blocked_on, deferred) = (None, None);
         Connection {
             stream,
             session,
-            parser,
-            replies,
-            input,
-            blocked_on,
-            deferred,
+            parser: RequestParser::default(),
+            replies: ReplyQueue { recent_length: FIRST_LENGTH, ..ReplyQueue::default() },
+            input: InputState::default(),
+            blocked_on: None,
+            deferred: None,
             is_dead: false,
             is_marked: false,
             counted: 0,
@@ -205,6 +206,7 @@ impl Connection {
             match self.stream.write(&self.replies.output) {
                 Ok(length) => {
                     self.replies.output.advance(length);
+                    // There may be room now for replies that had to wait.
                     self.replies.encode_ready();
                     sent += length;
                 }
@@ -215,6 +217,8 @@ impl Connection {
                 }
             }
         }
+
+        // Otherwise an idle connection would keep the memory of its largest reply.
         if std::mem::take(&mut self.replies.peak) > MAX_RETAINED {
             self.replies.output = BytesMut::new();
         }
@@ -230,18 +234,25 @@ impl Connection {
 
     /// Frees all buffers at once, since other clients may fill theirs before the turn ends.
     fn evict(&mut self) {
+        // After a reply that is partly sent, the client would take the error for the rest of that reply.
         if self.replies.unsent() == 0 {
             // The connection ends even if the client does not take this.
             _ = self.stream.write(EVICTED);
         }
-        (self.parser, self.replies, self.deferred) = Default::default();
+
+        self.parser = RequestParser::default();
+        self.replies = ReplyQueue::default();
+        self.deferred = None;
+        // The ID stays, because the event loop needs it to cancel the jobs of this client.
         self.session = RespSession { id: self.session.id, ..RespSession::default() };
     }
 
     /// Reserves the place for the reply to a new request, and returns the request's number.
     pub fn begin_request(&mut self) -> u64 {
         self.session.begin_command();
-        let (protocol, is_wanted) = (self.session.protocol, self.session.reply_mode == ReplyMode::On);
+        // Later requests may change the session before this reply is encoded, so the slot keeps its own settings.
+        let protocol = self.session.protocol;
+        let is_wanted = self.session.reply_mode == ReplyMode::On;
         self.replies.pending.push_back(ReplySlot { protocol, is_wanted, is_read: false, reply: None });
         self.replies.first + self.replies.pending.len() as u64 - 1
     }
@@ -251,14 +262,20 @@ impl Connection {
     pub fn update_newest_reply(&mut self, is_exec: bool) {
         if let Some(slot) = self.replies.pending.back_mut() {
             slot.protocol = self.session.protocol;
-            slot.is_wanted = if is_exec { slot.is_wanted } else { self.session.reply_mode == ReplyMode::On };
+            if !is_exec {
+                slot.is_wanted = self.session.reply_mode == ReplyMode::On;
+            }
         }
     }
 
     /// Answers a request. Replies are sent in request order, whatever the order of these calls.
     pub fn reply(&mut self, request: u64, reply: Resp) {
-        self.blocked_on.take_if(|blocking| *blocking == request);
-        if let Some(slot) = self.replies.pending.get_mut(request.saturating_sub(self.replies.first) as usize) {
+        if self.blocked_on == Some(request) {
+            self.blocked_on = None;
+        }
+
+        let index = request.saturating_sub(self.replies.first) as usize;
+        if let Some(slot) = self.replies.pending.get_mut(index) {
             let reply = if reply.size() > MAX_REPLY_BYTES { Resp::Error(REPLY_TOO_LARGE.to_owned()) } else { reply };
             self.replies.ready += reply.size();
             slot.reply = Some(reply);
@@ -274,6 +291,7 @@ impl Connection {
 
     /// Returns true if all requests before the deferred one are answered.
     pub fn is_deferred_due(&self) -> bool {
+        // The deferred request has a reply slot too.
         self.deferred.is_some() && self.replies.pending() == 1
     }
 
@@ -343,7 +361,8 @@ impl ReplyQueue {
     /// Returns true if the output is full now, and was not at the last call.
     pub fn has_filled_up(&mut self) -> bool {
         let is_full = self.unsent() >= MAX_UNSENT;
-        !std::mem::replace(&mut self.was_full, is_full) && is_full
+        let was_full = std::mem::replace(&mut self.was_full, is_full);
+        is_full && !was_full
     }
 
     fn has_room(&self) -> bool {
@@ -366,7 +385,9 @@ impl ReplyQueue {
             self.peak = self.peak.max(self.output.len());
             if *is_read {
                 self.reads -= 1;
-                self.recent_length = (self.output.len() - before).max(self.recent_length - self.recent_length / 4);
+                let length = self.output.len() - before;
+                let decayed = self.recent_length - self.recent_length / 4;
+                self.recent_length = length.max(decayed);
             }
             self.pending.pop_front();
             self.first += 1;

@@ -13,7 +13,9 @@ use crate::server::redis::resp::Resp;
 impl RespLoop {
     /// Reads from a client and dispatches its requests. Returns their number.
     pub fn dispatch_requests(&mut self, slot: usize) -> usize {
-        self.server.counters.received_bytes += self.connections.at(slot).receive(&mut self.read_buffer) as u64;
+        let received = self.connections.at(slot).receive(&mut self.read_buffer);
+        self.server.counters.received_bytes += received as u64;
+
         for count in 0..MAX_REQUESTS {
             let connection = self.connections.at(slot);
             if !connection.accepts_requests() {
@@ -23,6 +25,7 @@ impl RespLoop {
                 Ok(Some(args)) => self.dispatch_request(slot, args),
                 Ok(None) => {
                     connection.input.has_unparsed = false;
+                    // The end of the stream counts only now, so that the requests before it are still answered.
                     connection.session.is_closing |= connection.input.is_at_end;
                     return count;
                 }
@@ -40,7 +43,8 @@ impl RespLoop {
 
     /// Dispatches a request. The parser yields no empty ones.
     fn dispatch_request(&mut self, slot: usize, args: Vec<Bytes>) {
-        let (connection, counters) = (self.connections.at(slot), &mut self.server.counters);
+        let connection = self.connections.at(slot);
+        let counters = &mut self.server.counters;
         counters.commands += 1;
         if is_http(&args) {
             counters.malformed += 1;
@@ -48,8 +52,10 @@ impl RespLoop {
             connection.is_dead = true;
             return;
         }
+
         connection.session.last_active = self.server.now;
-        let reply_to = ReplyTo { slot, client: connection.session.id, request: connection.begin_request(), bytes: 0 };
+        let request = connection.begin_request();
+        let reply_to = ReplyTo { slot, client: connection.session.id, request, bytes: 0 };
         match commands::look_up(&args, connection.session.last_command) {
             Ok(command) => self.dispatch(reply_to, RedisCall::new(command, args)),
             Err(error) => {
@@ -63,22 +69,30 @@ impl RespLoop {
     /// Dispatches a client's deferred request if it is due. Returns true if it was.
     pub fn dispatch_deferred(&mut self, slot: usize) -> bool {
         let connection = self.connections.at(slot);
-        let due = if connection.is_deferred_due() { connection.deferred.take() } else { None };
-        due.map(|(reply_to, call)| self.dispatch(reply_to, call)).is_some()
+        if !connection.is_deferred_due() {
+            return false;
+        }
+        let Some((reply_to, call)) = connection.deferred.take() else { return false };
+        self.dispatch(reply_to, call);
+        true
     }
 
     fn dispatch(&mut self, reply_to: ReplyTo, mut call: RedisCall) {
         let connection = self.connections.at(reply_to.slot);
         connection.session.last_command = Some(call.command);
-        if let Some(transaction) = connection.session.transaction.as_mut().filter(|_| !call.command.is_immediate()) {
+        if let Some(transaction) = &mut connection.session.transaction
+            && !call.command.is_immediate()
+        {
             let reply = transaction.queue(call);
-            return connection.reply(reply_to.request, reply);
+            connection.reply(reply_to.request, reply);
+            return;
         }
-        // These must see the effects of the client's earlier requests.
+        // Commands on the server or on the whole store must see the effects of the client's earlier requests.
         if matches!(call.command.handler, Handler::Server(_) | Handler::Store(_)) && connection.replies.pending() > 1 {
             connection.deferred = Some((reply_to, call));
             return;
         }
+
         call.select(connection.session.database);
         let result = match call.command.handler {
             Handler::Job(prepare) => match prepare(&call.args, &mut connection.session) {
@@ -90,6 +104,8 @@ impl RespLoop {
                 None => return self.begin_call(reply_to, call),
             },
         };
+
+        // No job was started, so the engine will not answer this request.
         self.server.counters.errors += u64::from(result.is_err());
         let connection = self.connections.at(reply_to.slot);
         connection.update_newest_reply(false);
@@ -121,6 +137,7 @@ impl RespLoop {
         let ReplyTo { slot, request, .. } = reply_to;
         if let JobKind::Transaction { steps, .. } = &mut kind {
             let database = self.connections.at(slot).session.database;
+            // The steps that need no engine run now, in order, so a `SELECT` applies to the steps after it.
             for step in steps {
                 let TxStep::Call(call) = step else { continue };
                 call.select(self.connections.at(slot).session.database);
@@ -130,6 +147,7 @@ impl RespLoop {
             }
             let connection = self.connections.at(slot);
             connection.replies.expect_value();
+            // A step may have been `HELLO`.
             connection.update_newest_reply(true);
             // The database of later requests depends on whether the transaction is aborted.
             if connection.session.database != database {

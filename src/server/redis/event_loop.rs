@@ -35,7 +35,8 @@ pub struct RespListener {
 impl RespListener {
     pub fn bind(address: SocketAddr) -> Result<RespListener, ServeError> {
         let bind = || {
-            let (poll, mut socket) = (Poll::new()?, TcpListener::bind(address)?);
+            let poll = Poll::new()?;
+            let mut socket = TcpListener::bind(address)?;
             poll.registry().register(&mut socket, LISTENER, Interest::READABLE)?;
             let (sender, inbox) = sync_channel(MAX_MESSAGES);
             let handle = LoopHandle { waker: Arc::new(Waker::new(poll.registry(), WAKER)?), sender };
@@ -51,9 +52,17 @@ impl RespListener {
         max_clients: usize,
         max_value: usize,
     ) -> Result<Option<usize>, ServeError> {
-        let (address, now, counters) = (self.address, Time(0), RespCounters::default());
+        let server = ServerInfo {
+            address: self.address,
+            max_clients,
+            max_value,
+            now: Time(0),
+            clients: 0,
+            counters: RespCounters::default(),
+            engine: engine.stats(),
+        };
         let mut event_loop = RespLoop {
-            server: ServerInfo { address, max_clients, max_value, now, clients: 0, counters, engine: engine.stats() },
+            server,
             listener: self,
             engine,
             clock: MonotonicClock::start(),
@@ -66,12 +75,15 @@ impl RespListener {
             retries_accept: false,
             is_stopped: false,
         };
+
         let mut events = Events::with_capacity(MAX_EVENTS);
         while !event_loop.is_stopped {
             event_loop.turn(&mut events)?;
         }
+
         // Clients see their connections close now, and need not wait for the sync.
-        drop((event_loop.listener, event_loop.connections));
+        drop(event_loop.listener);
+        drop(event_loop.connections);
         Ok(event_loop.engine.shut_down()?)
     }
 }
@@ -180,17 +192,25 @@ impl RespLoop {
         &self.server
     }
 
-    fn turn(&mut self, events: &mut Events) -> Result<(), ServeError> {
+    /// Returns how long the loop may wait for events, or `None` if there is no limit.
+    fn poll_timeout(&self) -> Option<Duration> {
         let timeouts = [
+            // A marked client has work left, and no event will announce it.
             if self.connections.marked.is_empty() { self.engine.idle_time() } else { Some(Duration::ZERO) },
             self.retries_accept.then_some(ACCEPT_PAUSE),
             self.half_closed.front().map(|(deadline, _)| Duration::from_micros(deadline.since(self.clock.now()).0)),
         ];
-        match self.listener.poll.poll(events, timeouts.into_iter().flatten().min()) {
+        timeouts.into_iter().flatten().min()
+    }
+
+    fn turn(&mut self, events: &mut Events) -> Result<(), ServeError> {
+        let timeout = self.poll_timeout();
+        match self.listener.poll.poll(events, timeout) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             polled => polled?,
         }
         self.server.now = self.clock.now();
+
         if self.retries_accept {
             self.accept();
         }
@@ -206,9 +226,13 @@ impl RespLoop {
             }
         }
         self.expire_half_closed();
+
         // A sender wakes the loop after each message, so none is left behind.
-        let messages: Vec<_> = self.listener.inbox.try_iter().take(MAX_MESSAGES).collect();
-        messages.into_iter().for_each(|message| message(self));
+        let messages: Vec<LoopMessage> = self.listener.inbox.try_iter().take(MAX_MESSAGES).collect();
+        for message in messages {
+            message(self);
+        }
+
         self.read_requests();
         self.run_engine();
         self.send_replies();
@@ -219,7 +243,9 @@ impl RespLoop {
     /// a client that is gone looks the same as one that has only shut down its sending side.
     pub fn note_half_closed(&mut self, slot: usize) {
         let Connection { input, blocked_on, session, .. } = self.connections.at(slot);
-        if let Some(request) = blocked_on.filter(|_| input.is_closed) {
+        if input.is_closed
+            && let Some(request) = *blocked_on
+        {
             let deadline = self.server.now.plus(HALF_CLOSED_GRACE);
             self.half_closed.push_back((deadline, ReplyTo { slot, client: session.id, request, bytes: 0 }));
         }
@@ -227,6 +253,7 @@ impl RespLoop {
 
     fn expire_half_closed(&mut self) {
         while let Some((_, blocked)) = self.half_closed.pop_front_if(|(deadline, _)| *deadline <= self.server.now) {
+            // The request may have been answered since, or its connection closed.
             if self.connections.find(blocked).is_some_and(|connection| connection.blocked_on == Some(blocked.request)) {
                 self.connections.kill(blocked.slot);
             }
@@ -237,14 +264,16 @@ impl RespLoop {
     fn read_requests(&mut self) {
         let count = self.connections.marked.len();
         self.server.counters.turns += u64::from(count > 0);
-        let (mut requests, mut served) = (0, 0);
+
+        let mut requests = 0;
+        let mut served = 0;
         while requests < ENOUGH_REQUESTS && served < count {
             let slot = self.connections.marked[served];
             requests += self.dispatch_requests(slot);
             self.server.counters.evicted += self.connections.enforce_memory(slot);
             served += 1;
         }
-        // `CLIENT KILL` and evictions may have marked more.
+        // `CLIENT KILL` and evictions may have marked more than `count`. Those stay at the end.
         self.connections.marked[..count].rotate_left(served);
     }
 
@@ -268,11 +297,13 @@ impl RespLoop {
             self.server.counters.sent_bytes += connection.send() as u64;
             self.server.counters.held_back += u64::from(connection.replies.has_filled_up());
             self.server.counters.evicted += self.connections.enforce_memory(slot);
+
             let connection = self.connections.at(slot);
             if connection.is_finished() {
                 self.close(slot);
                 return false;
             }
+            // A deferred request may have become a job, which the engine gets only in the next turn.
             connection.is_marked = has_dispatched || connection.has_work();
             connection.is_marked
         });
@@ -282,6 +313,7 @@ impl RespLoop {
     }
 
     fn accept(&mut self) {
+        // Events are edge-triggered, so the loop has to accept until no client waits.
         self.retries_accept = loop {
             match self.listener.socket.accept() {
                 Ok((stream, address)) => self.open(stream, address),
@@ -295,13 +327,19 @@ impl RespLoop {
         self.server.counters.connections += 1;
         // Otherwise a small reply waits for the acknowledgement of the previous one.
         _ = stream.set_nodelay(true);
+
         let token = Token(self.connections.next_slot());
         if self.server.clients >= self.server.max_clients {
             self.server.counters.rejected += 1;
             _ = stream.write_all(b"-ERR max number of clients reached\r\n");
         } else if self.listener.poll.registry().register(&mut stream, token, BOTH_WAYS).is_ok() {
-            let (id, address, now) = (self.next_client, address.to_string(), self.server.now);
-            let session = RespSession { id, address, connected: now, last_active: now, ..RespSession::default() };
+            let session = RespSession {
+                id: self.next_client,
+                address: address.to_string(),
+                connected: self.server.now,
+                last_active: self.server.now,
+                ..RespSession::default()
+            };
             self.connections.insert(Connection::new(stream, session));
             self.next_client += 1;
             self.server.clients += 1;

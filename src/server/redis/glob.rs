@@ -3,24 +3,27 @@
 /// Returns true if the whole `text` matches. It takes O(pattern length × text length).
 pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     // The pattern behind the last star, and the text that it is tried on. Only the last star needs backtracking.
-    let mut star = None;
-    loop {
-        (pattern, text) = match (pattern, text) {
-            ([], []) => return true,
-            ([b'*', rest @ ..], _) => {
-                star = Some((rest, text));
-                (rest, text)
-            }
-            _ => match (text.split_first().and_then(|(byte, after)| Some((match_one(pattern, *byte)?, after))), star) {
-                (Some(advanced), _) => advanced,
-                (None, Some((rest, [_, after @ ..]))) => {
-                    star = Some((rest, after));
-                    (rest, after)
-                }
-                (None, _) => return false,
-            },
-        };
+    let mut star: Option<(&[u8], &[u8])> = None;
+    while !pattern.is_empty() || !text.is_empty() {
+        if let [b'*', rest @ ..] = pattern {
+            // A star first matches nothing.
+            star = Some((rest, text));
+            pattern = rest;
+        } else if let [byte, after @ ..] = text
+            && let Some(rest) = match_one(pattern, *byte)
+        {
+            pattern = rest;
+            text = after;
+        } else if let Some((rest, [_, after @ ..])) = star {
+            // After a mismatch, the last star takes one more byte.
+            star = Some((rest, after));
+            pattern = rest;
+            text = after;
+        } else {
+            return false;
+        }
     }
+    true
 }
 
 /// Returns the rest of the pattern if its first element, which is not a star, matches `byte`.
@@ -44,13 +47,16 @@ fn match_class(class: &[u8], byte: u8) -> Option<&[u8]> {
         let (matched, rest) = match class {
             [] | [b']', ..] => break,
             [b'\\', literal, rest @ ..] => (*literal == byte, rest),
+            // As in Redis, the ends of a range may come in either order.
             [one, b'-', other, rest @ ..] => ((*one.min(other)..=*one.max(other)).contains(&byte), rest),
             [literal, rest @ ..] => (*literal == byte, rest),
         };
         is_in |= matched;
         class = rest;
     }
-    (is_in != is_negated).then(|| class.get(1..).unwrap_or_default())
+
+    let after_bracket = class.get(1..).unwrap_or_default();
+    (is_in != is_negated).then_some(after_bracket)
 }
 
 #[cfg(test)]

@@ -42,7 +42,9 @@ impl KeyQuery {
             KeyQuery::Keys { pattern } => Resp::Array(names(all_keys(pager, database), Some(pattern)).collect()),
             KeyQuery::Scan { cursor, pattern, count, has_type } => {
                 let (mut keys, mut next) = pager(Token(*cursor), *count);
-                if let Some(from) = next.filter(|_| !keys.iter().any(|key| is_in(key, database))) {
+                if let Some(from) = next
+                    && !keys.iter().any(|key| is_in(key, database))
+                {
                     // This database's keys may be far apart among those of another.
                     (keys, next) = pager(from, SPARSE_PAGE.max(*count));
                 }
@@ -71,7 +73,8 @@ fn keys_from(pager: KeyPager<'_>, database: u8, from: Token, mut limit: usize) -
     let mut next = Some(from);
     let pages = std::iter::from_fn(move || {
         let (keys, after) = pager(next?, limit);
-        (next, limit) = (after, PAGE);
+        next = after;
+        limit = PAGE;
         Some(keys)
     });
     pages.flatten().filter(move |key| is_in(key, database))

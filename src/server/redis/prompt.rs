@@ -16,8 +16,10 @@ pub fn statements(line: &[u8]) -> impl Iterator<Item = Result<ParsedCommand, Com
 }
 
 fn reject_file_access(parsed: ParsedCommand) -> Result<ParsedCommand, CommandError> {
+    if !parsed.opens_file() {
+        return Ok(parsed);
+    }
     let instead = match parsed.spec.name {
-        _ if !parsed.opens_file() => return Ok(parsed),
         "load" => "use redis-cli --pipe to send a local file of SET commands",
         "dump" => "use redis-cli --scan to list the keys, and GET to read them",
         "latency" => "give a distribution instead: latency uniform:1,3",
@@ -37,9 +39,12 @@ pub struct LineOutput {
 impl LineOutput {
     /// Renders the result of the next statement, unless the text is too long for a reply already.
     pub fn push(&mut self, result: &Result<Response, CommandError>) {
-        (self.results, self.is_last_error) = (self.results + 1, result.is_err());
+        self.results += 1;
+        self.is_last_error = result.is_err();
+        if self.text.len() > MAX_REPLY_BYTES {
+            return;
+        }
         match result {
-            _ if self.text.len() > MAX_REPLY_BYTES => {}
             Ok(response) => self.text.extend(text::render(response, TextStyle::default())),
             Err(error) => self.text.extend(format!("{error}\n").into_bytes()),
         }

@@ -73,7 +73,8 @@ impl<C: TimeSource> RealtimeEngine<C> {
     pub fn new(mut cluster: Cluster, clock: C, max_value: usize) -> RealtimeEngine<C> {
         cluster.serve_exclusively();
         let started = cluster.now().since(clock.elapsed());
-        let (watched_keys, waits) = (WatchedKeys::default(), WaitLists::default());
+        let watched_keys = WatchedKeys::default();
+        let waits = WaitLists::default();
         let reactor = Rc::new(RefCell::new(Reactor { cluster, unix: Time(0), max_value, watched_keys, waits }));
         RealtimeEngine { reactor, clock, started, tasks: BTreeMap::new(), next_task: 0, last_sync: (Time(0), 0) }
     }
@@ -89,10 +90,12 @@ impl<C: TimeSource> RealtimeEngine<C> {
 
     /// Plays the events that are due, for at most [`MAX_TURN`].
     fn play(&mut self, reply: &mut dyn FnMut(ReplyTo, Resp)) {
-        let (until, began) = (self.due(), self.clock.elapsed());
+        let until = self.due();
+        let began = self.clock.elapsed();
         for played in 1_u64.. {
             if !self.reactor().cluster.play_next(until) {
-                return self.run_ready(reply);
+                self.run_ready(reply);
+                return;
             }
             self.reactor().collect_results();
             self.run_ready(reply);
@@ -111,7 +114,8 @@ impl<C: TimeSource> RealtimeEngine<C> {
     ) {
         let id = self.next_task;
         self.next_task += 1;
-        self.tasks.insert(id, (reply_to, Box::pin(task(TaskContext { id, reactor: Rc::clone(&self.reactor) }))));
+        let context = TaskContext { id, reactor: Rc::clone(&self.reactor) };
+        self.tasks.insert(id, (reply_to, Box::pin(task(context))));
         self.reactor().waits.ready.push_back(id);
         self.run_ready(reply);
     }
@@ -122,10 +126,12 @@ impl<C: TimeSource> RealtimeEngine<C> {
             let mut reactor = self.reactor();
             let lag = self.due().since(reactor.cluster.now());
             reactor.unix = self.clock.unix();
+            // New operations make more events, which would add to the lag.
             if lag <= MAX_LAG {
                 reactor.start_operations();
             }
             let Some(id) = reactor.waits.ready.pop_front() else { return };
+            // The task borrows the reactor itself.
             drop(reactor);
             self.poll(id, reply);
         }
@@ -144,7 +150,11 @@ impl<C: TimeSource> RealtimeEngine<C> {
         let Some((reply_to, future)) = self.tasks.get_mut(&id) else { return };
         // No waker is needed: the reactor lists the tasks that can continue.
         if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            reply_to.zip(result).into_iter().for_each(|(reply_to, result)| reply(reply_to, result));
+            if let Some(reply_to) = *reply_to
+                && let Some(result) = result
+            {
+                reply(reply_to, result);
+            }
             self.tasks.remove(&id);
             self.reactor().waits.cancelled.remove(&id);
         }
@@ -153,7 +163,9 @@ impl<C: TimeSource> RealtimeEngine<C> {
     /// Syncs the host's files by the wall clock, because the nodes' own syncs follow virtual time, which may lag.
     fn sync(&mut self) {
         let cluster = &mut self.reactor.borrow_mut().cluster;
-        let ((last_time, last_work), now, work) = (self.last_sync, self.clock.elapsed(), cluster.disk_work());
+        let (last_time, last_work) = self.last_sync;
+        let now = self.clock.elapsed();
+        let work = cluster.disk_work();
         if now.since(last_time) >= SYNC_INTERVAL && work != last_work && cluster.config().sync == SyncPolicy::Interval {
             self.last_sync = (now, work);
             // A failed sync stops its log, and clients get that error.
@@ -165,10 +177,11 @@ impl<C: TimeSource> RealtimeEngine<C> {
 impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
     fn work(&mut self, jobs: Vec<Job>, calls: Vec<HttpCall>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         self.play(reply);
-        if !(jobs.is_empty() && calls.is_empty()) {
+        if !jobs.is_empty() || !calls.is_empty() {
             // Older jobs go first, or a stream of new admin commands could keep the leader busy for ever.
             self.poll_conditions(reply);
         }
+
         for call in calls {
             let task = async move |context| {
                 jobs::answer_http(&context, call).await;
@@ -179,6 +192,7 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
         for Job { reply_to, kind } in jobs {
             self.spawn(Some(reply_to), async move |context| Some(jobs::run(&context, kind).await), reply);
         }
+
         self.poll_conditions(reply);
         self.sync();
     }
@@ -195,10 +209,21 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
 
     fn stats(&self) -> EngineStats {
         let cluster = &self.reactor().cluster;
-        let (stats, copies, lag) = (cluster.quick_stats(), cluster.config().copies, self.due().since(cluster.now()));
-        let (nodes, nodes_up, log_bytes, is_on_disk) = (stats.nodes, stats.nodes_up, stats.log_bytes, stats.is_on_disk);
-        let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, nodes, nodes_up);
-        EngineStats { mode: "realtime", nodes, nodes_up, failure: None, copies, databases, log_bytes, is_on_disk, lag }
+        let stats = cluster.quick_stats();
+        let copies = cluster.config().copies;
+        let lag = self.due().since(cluster.now());
+        let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, stats.nodes, stats.nodes_up);
+        EngineStats {
+            mode: "realtime",
+            nodes: stats.nodes,
+            nodes_up: stats.nodes_up,
+            failure: None,
+            copies,
+            databases,
+            log_bytes: stats.log_bytes,
+            is_on_disk: stats.is_on_disk,
+            lag,
+        }
     }
 
     fn shut_down(mut self: Box<Self>) -> Result<Option<usize>, Error> {
@@ -206,7 +231,10 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
         let Some(Reactor { cluster, .. }) = Rc::into_inner(self.reactor).map(RefCell::into_inner) else {
             unreachable!("only tasks share the cluster");
         };
-        cluster.quick_stats().is_on_disk.then(|| cluster.close()).transpose()
+        if !cluster.quick_stats().is_on_disk {
+            return Ok(None);
+        }
+        cluster.close().map(Some)
     }
 }
 

@@ -60,7 +60,11 @@ pub struct Transaction {
 impl RespSession {
     /// Returns about the memory that the client's commands have left here, in bytes.
     pub fn size(&self) -> usize {
-        let queued = self.transaction.as_ref().filter(|open| !open.steps.is_empty()).map_or(0, |open| open.bytes);
+        // A transaction that became too large has dropped its steps, but still has their count of bytes.
+        let queued = match &self.transaction {
+            Some(transaction) if !transaction.steps.is_empty() => transaction.bytes,
+            _ => 0,
+        };
         let watched = if self.watched.borrow().is_empty() { 0 } else { self.watched_bytes };
         self.name.len() + queued + watched
     }
@@ -76,8 +80,9 @@ impl RespSession {
 
     /// Takes note of the engine's reply to a request. If it aborts an `EXEC`, the `SELECT`s in that are undone.
     pub fn on_reply(&mut self, request: u64, reply: &Resp) {
-        let before = self.database_before.take_if(|(exec, _)| *exec == request);
-        if let Some((_, database)) = before.filter(|_| !matches!(reply, Resp::Array(_))) {
+        let Some((_, database)) = self.database_before.take_if(|(exec, _)| *exec == request) else { return };
+        // Only a transaction that has run is answered with an array.
+        if !matches!(reply, Resp::Array(_)) {
             self.database = database;
         }
     }
@@ -90,7 +95,9 @@ impl RespSession {
             let reason = error.trim_start_matches("ERR ");
             return Resp::Error(format!("EXECABORT Transaction discarded because of: {reason}"));
         }
-        self.transaction.iter_mut().for_each(|transaction| transaction.has_failed = true);
+        if let Some(transaction) = &mut self.transaction {
+            transaction.has_failed = true;
+        }
         Resp::Error(error)
     }
 

@@ -35,8 +35,13 @@ impl WatchedKeys {
     /// Counts a client's writes to these keys.
     pub fn note_writes<'a>(&self, written: impl IntoIterator<Item = &'a Key>) {
         let counters = self.lock();
-        for counter in written.into_iter().take_while(|_| !counters.is_empty()).filter_map(|key| counters.get(key)) {
-            counter.fetch_add(1, Ordering::SeqCst);
+        if counters.is_empty() {
+            return;
+        }
+        for key in written {
+            if let Some(counter) = counters.get(key) {
+                counter.fetch_add(1, Ordering::SeqCst);
+            }
         }
     }
 

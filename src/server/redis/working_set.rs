@@ -60,7 +60,9 @@ impl WorkingSet {
 
     /// Empties the set for a new batch, and keeps its memory.
     pub fn begin(&mut self, now: Time, unix_now: Time) {
-        (self.now, self.unix_now, self.fetched_bytes) = (now, unix_now, 0);
+        self.now = now;
+        self.unix_now = unix_now;
+        self.fetched_bytes = 0;
         self.entries.clear();
         self.omitted.clear();
         self.writes.clear();
@@ -90,11 +92,12 @@ impl WorkingSet {
 
     /// Returns the value of an announced key. Fails if the key could not be fetched, or its value did not fit.
     pub fn get(&self, key: &Key) -> Result<Option<LiveValue>, String> {
-        let live = |entry: &Entry| Some(LiveValue { value: entry.visible(self.now)?.clone(), expires: entry.expires });
-        match self.entry(key)?.and_then(live) {
-            Some(_) if self.omitted.contains(key) => Err(READS_TOO_LARGE.to_owned()),
-            live => Ok(live),
+        let Some(entry) = self.entry(key)? else { return Ok(None) };
+        let Some(value) = entry.visible(self.now) else { return Ok(None) };
+        if self.omitted.contains(key) {
+            return Err(READS_TOO_LARGE.to_owned());
         }
+        Ok(Some(LiveValue { value: value.clone(), expires: entry.expires }))
     }
 
     /// Returns true if an announced key has a value. Fails if the key could not be fetched.
@@ -110,7 +113,11 @@ impl WorkingSet {
 
     fn entry(&self, key: &Key) -> Result<Option<&Entry>, String> {
         debug_assert!(self.entries.contains_key(key), "{key:?} was not announced");
-        self.entries.get(key).map_or(Ok(None), |entry| entry.as_ref().map(Option::as_ref).map_err(String::clone))
+        match self.entries.get(key) {
+            Some(Ok(entry)) => Ok(entry.as_ref()),
+            Some(Err(error)) => Err(error.clone()),
+            None => Ok(None),
+        }
     }
 
     /// Writes a value, or deletes the key if `expires` has passed. Fails if the value is too long, or the job has put too much.
@@ -118,10 +125,11 @@ impl WorkingSet {
         self.check_length(value.len())?;
         self.check_room(value.len())?;
         self.job_bytes += value.len();
+
         if expires.is_some_and(|at| at <= self.now) {
-            self.delete(key)
+            self.delete(key);
         } else {
-            self.write(key, Some(value), expires)
+            self.write(key, Some(value), expires);
         }
         Ok(())
     }
@@ -144,6 +152,7 @@ impl WorkingSet {
     }
 
     fn write(&mut self, key: Key, value: Option<Value>, expires: Option<Time>) {
+        // A key that was not announced needs no entry, because no command of the batch reads it.
         if let Some(entry) = self.entries.get_mut(&key) {
             *entry = Ok(Some(Entry { value: value.clone(), version: Version::MAX, expires }));
             self.omitted.remove(&key);
@@ -153,6 +162,7 @@ impl WorkingSet {
 
     /// Converts microseconds since 1970 to the engine's clock.
     pub fn engine_time(&self, unix: Time) -> Time {
+        // `since` stops at zero, so this adds the difference or subtracts it, whichever applies.
         self.now.plus(unix.since(self.unix_now)).since(self.unix_now.since(unix))
     }
 

@@ -22,7 +22,9 @@ pub fn ping(args: &[Bytes], _: &mut WorkingSet) -> RespResult {
 
 pub fn time(_: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let Time(now) = keys.unix_time(keys.now);
-    Ok(Resp::Array([now / Time::SECOND.0, now % Time::SECOND.0].map(|part| Resp::bulk(part.to_string())).into()))
+    let seconds = now / Time::SECOND.0;
+    let micros = now % Time::SECOND.0;
+    Ok(Resp::Array(vec![Resp::bulk(seconds.to_string()), Resp::bulk(micros.to_string())]))
 }
 
 pub fn select(args: &[Bytes], session: &mut RespSession) -> RespResult {
@@ -60,16 +62,28 @@ pub fn hello(args: &[Bytes], session: &mut RespSession) -> RespResult {
         Some(Some(_)) => return Err("NOPROTO unsupported protocol version".to_owned()),
         Some(None) => return Err("ERR Protocol version is not an integer or out of range".to_owned()),
     };
-    let (mut user, mut name, mut options) = (&b"default"[..], session.name.clone(), args.get(2..).unwrap_or_default());
+
+    let mut user = &b"default"[..];
+    let mut name = session.name.clone();
+    let mut options = args.get(2..).unwrap_or_default();
     while let [option, rest @ ..] = options {
         match rest {
-            [given, _password, rest @ ..] if is(option, "auth") => (user, options) = (&given[..], rest),
-            [given, rest @ ..] if is(option, "setname") => (name, options) = (parse_name(given)?, rest),
+            [given, _password, rest @ ..] if is(option, "auth") => {
+                user = &given[..];
+                options = rest;
+            }
+            [given, rest @ ..] if is(option, "setname") => {
+                name = parse_name(given)?;
+                options = rest;
+            }
             _ => return Err(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
         }
     }
     authenticate(user)?;
-    (session.name, session.protocol) = (name, protocol);
+
+    // The session changes only now, so a `HELLO` that fails has no effect.
+    session.name = name;
+    session.protocol = protocol;
     Ok(map([
         ("server", Resp::bulk("redis")),
         ("version", Resp::bulk(REDIS_VERSION)),
@@ -91,7 +105,8 @@ pub fn quit(_: &[Bytes], session: &mut RespSession) -> RespResult {
 }
 
 pub fn reset(_: &[Bytes], session: &mut RespSession) -> RespResult {
-    (session.protocol, session.database) = (Protocol::default(), 0);
+    session.protocol = Protocol::default();
+    session.database = 0;
     session.name.clear();
     session.end_transaction();
     if session.reply_mode == ReplyMode::Off {
@@ -110,6 +125,7 @@ pub fn multi(_: &[Bytes], session: &mut RespSession) -> RespResult {
 
 pub fn exec(_: &[Bytes], session: &mut RespSession) -> Result<JobKind, String> {
     let transaction = session.transaction.take().ok_or("ERR EXEC without MULTI")?;
+    // The watches end even if the transaction has failed.
     let watched = session.watched.take();
     if transaction.has_failed {
         return Err("EXECABORT Transaction discarded because of previous errors.".to_owned());
@@ -118,7 +134,9 @@ pub fn exec(_: &[Bytes], session: &mut RespSession) -> Result<JobKind, String> {
 }
 
 pub fn discard(_: &[Bytes], session: &mut RespSession) -> RespResult {
-    session.transaction.as_ref().ok_or("ERR DISCARD without MULTI")?;
+    if session.transaction.is_none() {
+        return Err("ERR DISCARD without MULTI".to_owned());
+    }
     session.end_transaction();
     Ok(OK)
 }
@@ -131,6 +149,8 @@ pub fn watch(args: &[Bytes], session: &mut RespSession) -> Result<JobKind, Strin
     if session.watched.borrow().len() + args.len() > MAX_WORDS {
         return Err("ERR too many keys are watched".to_owned());
     }
+
+    // The count is not reset when the watches end, so it may still be that of earlier ones.
     if session.watched.borrow().is_empty() {
         session.watched_bytes = 0;
     }
@@ -154,11 +174,13 @@ pub fn setname(args: &[Bytes], session: &mut RespSession) -> RespResult {
 
 /// Parses a client's name. It must be a single word, because `CLIENT LIST` separates fields by spaces.
 fn parse_name(arg: &[u8]) -> Result<String, &'static str> {
-    let name = arg.iter().all(u8::is_ascii_graphic).then(|| shown(arg));
-    name.ok_or("ERR Client names cannot contain spaces, newlines or special characters.")
+    if !arg.iter().all(u8::is_ascii_graphic) {
+        return Err("ERR Client names cannot contain spaces, newlines or special characters.");
+    }
+    Ok(shown(arg))
 }
 
-/// `CLIENT NO-EVICT` has no effect, since no client is ever evicted.
+/// `CLIENT NO-EVICT` is accepted, but has no effect: the client can still be evicted for its memory.
 pub fn no_evict(args: &[Bytes], _: &mut RespSession) -> RespResult {
     if is(&args[2], "on") || is(&args[2], "off") { Ok(OK) } else { Err(SYNTAX.to_owned()) }
 }
@@ -196,11 +218,14 @@ pub fn list(args: &[Bytes], RespLoop { connections, server, .. }: &mut RespLoop,
 
 /// `CLIENT KILL`, with an address or with filters.
 pub fn kill(args: &[Bytes], event_loop: &mut RespLoop, slot: usize) -> RespResult {
-    let (mut filter, mut skips_me) = (ClientFilter::default(), true);
+    let mut filter = ClientFilter::default();
+    // The form with only an address may close the caller too, and is not answered with a number.
     if let [address] = &args[2..] {
         let killed = close_matching(event_loop, &ClientFilter { address: Some(&address[..]), ..filter }, slot, false);
         return Ok(if killed > 0 { OK } else { Resp::Error("ERR No such client".to_owned()) });
     }
+
+    let mut skips_me = true;
     for option in args[2..].chunks(2) {
         match option {
             [name, id] if is(name, "id") => {
@@ -224,7 +249,11 @@ fn close_matching(event_loop: &mut RespLoop, filter: &ClientFilter<'_>, caller: 
     let matching = connections.iter().filter(|(_, other)| !other.is_dead && filter.matches(&other.session, server));
     let slots: Vec<_> = matching.map(|(slot, _)| slot).filter(|slot| !(skips_caller && *slot == caller)).collect();
     for &slot in &slots {
-        if slot == caller { connections.at(slot).session.is_closing = true } else { connections.kill(slot) }
+        if slot == caller {
+            connections.at(slot).session.is_closing = true;
+        } else {
+            connections.kill(slot);
+        }
     }
     slots.len() as i64
 }
@@ -260,10 +289,15 @@ fn is_normal_type(kind: &[u8]) -> Result<bool, String> {
 /// Returns a client's line in `CLIENT LIST`.
 fn client_line(connection: &Connection, server: &ServerInfo) -> String {
     let session @ RespSession { id, address, name, database, transaction, .. } = &connection.session;
-    let [age, idle] = [session.connected, session.last_active].map(|at| server.now.since(at).0 / Time::SECOND.0);
-    let (flags, queued) = transaction.as_ref().map_or(('N', -1), |transaction| ('x', transaction.steps.len() as i64));
-    let (local, watched, unsent) = (server.address, session.watched.borrow().len(), connection.replies.unsent());
-    let (command, protocol) = (session.last_command.map_or("NULL", |command| command.name), protocol_version(session));
+    let local = server.address;
+    let age = server.now.since(session.connected).0 / Time::SECOND.0;
+    let idle = server.now.since(session.last_active).0 / Time::SECOND.0;
+    let flags = if transaction.is_some() { 'x' } else { 'N' };
+    let queued = transaction.as_ref().map_or(-1, |transaction| transaction.steps.len() as i64);
+    let watched = session.watched.borrow().len();
+    let unsent = connection.replies.unsent();
+    let command = session.last_command.map_or("NULL", |command| command.name);
+    let protocol = protocol_version(session);
     format!(
         "id={id} addr={address} laddr={local} name={name} age={age} idle={idle} flags={flags} db={database} sub=0 psub=0 \
          ssub=0 multi={queued} watch={watched} omem={unsent} cmd={command} user=default resp={protocol}\n"

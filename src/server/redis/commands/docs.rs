@@ -114,7 +114,9 @@ const SCAN: &str = "cursor [MATCH pattern] [COUNT count] [TYPE type]";
 
 /// Returns the arguments of a usage line as `COMMAND DOCS` shows them.
 pub fn arguments(usage: &str) -> Resp {
-    describe_all(&parse_sequence(&mut spaced(usage).split_whitespace().peekable()))
+    let line = spaced(usage);
+    let arguments = parse_sequence(&mut line.split_whitespace().peekable());
+    describe_all(&arguments)
 }
 
 /// One argument, or a group of them.
@@ -130,24 +132,44 @@ struct ArgumentDoc<'a> {
 }
 
 fn describe_all(arguments: &[ArgumentDoc<'_>]) -> Resp {
-    let describe = |argument: &ArgumentDoc<'_>| {
-        let text = |text: &str| Resp::bulk(text.to_owned());
-        let is_group = !argument.children.is_empty();
-        let flags = [argument.is_optional.then_some("optional"), argument.is_multiple.then_some("multiple")];
-        let flags: Vec<_> = flags.into_iter().flatten().map(Resp::Simple).collect();
-        let mut fields = vec![("name", text(argument.name)), ("type", text(argument.kind))];
-        fields.extend((!is_group && argument.kind != PURE_TOKEN).then(|| ("display_text", text(argument.name))));
-        fields.extend(argument.token.map(|token| ("token", text(token))));
-        fields.extend((!flags.is_empty()).then_some(("flags", Resp::Array(flags))));
-        fields.extend(is_group.then(|| ("arguments", describe_all(&argument.children))));
-        map(fields)
-    };
-    Resp::Array(arguments.iter().map(describe).collect())
+    Resp::Array(arguments.iter().map(describe_argument).collect())
+}
+
+fn describe_argument(argument: &ArgumentDoc<'_>) -> Resp {
+    let text = |text: &str| Resp::bulk(text.to_owned());
+    let is_group = !argument.children.is_empty();
+
+    let mut flags = Vec::new();
+    if argument.is_optional {
+        flags.push(Resp::Simple("optional"));
+    }
+    if argument.is_multiple {
+        flags.push(Resp::Simple("multiple"));
+    }
+
+    let mut fields = vec![("name", text(argument.name)), ("type", text(argument.kind))];
+    if !is_group && argument.kind != PURE_TOKEN {
+        fields.push(("display_text", text(argument.name)));
+    }
+    if let Some(token) = argument.token {
+        fields.push(("token", text(token)));
+    }
+    if !flags.is_empty() {
+        fields.push(("flags", Resp::Array(flags)));
+    }
+    if is_group {
+        fields.push(("arguments", describe_all(&argument.children)));
+    }
+    map(fields)
 }
 
 /// Puts spaces around the punctuation of a usage line, so that it splits into tokens at whitespace.
 fn spaced(usage: &str) -> String {
-    ["[", "]", "(", ")", "..."].iter().fold(usage.to_owned(), |line, sign| line.replace(sign, &format!(" {sign} ")))
+    let mut line = usage.to_owned();
+    for sign in ["[", "]", "(", ")", "..."] {
+        line = line.replace(sign, &format!(" {sign} "));
+    }
+    line
 }
 
 /// Parses arguments up to a bar, a closing bracket or the end.
@@ -157,14 +179,17 @@ fn parse_sequence<'a>(tokens: &mut Peekable<SplitWhitespace<'a>>) -> Vec<Argumen
     while let Some(first) = tokens.next_if(|token| !matches!(*token, "]" | ")" | "|")) {
         let argument = if first == "[" || first == "(" {
             let mut choices = vec![group("together", "block", parse_sequence(tokens))];
+            // The token that ends this loop is the closing bracket.
             while tokens.next() == Some("|") {
                 choices.push(group("together", "block", parse_sequence(tokens)));
             }
             ArgumentDoc { is_optional: first == "[", ..group("option", "oneof", choices) }
+        } else if is_name(&first) {
+            ArgumentDoc { name: first, kind: kind_of(first), ..ArgumentDoc::default() }
         } else {
-            let token = Some(first).filter(|word| !is_name(word));
-            let name = token.and_then(|_| tokens.next_if(is_name)).unwrap_or(first);
-            ArgumentDoc { name, kind: kind_of(name), token, ..ArgumentDoc::default() }
+            // A keyword without a placeholder behind it is its own name.
+            let name = tokens.next_if(is_name).unwrap_or(first);
+            ArgumentDoc { name, kind: kind_of(name), token: Some(first), ..ArgumentDoc::default() }
         };
         arguments.push(ArgumentDoc { is_multiple: tokens.next_if_eq(&"...").is_some(), ..argument });
     }
@@ -177,8 +202,10 @@ fn group<'a>(name: &'a str, kind: &'static str, mut children: Vec<ArgumentDoc<'a
 }
 
 fn kind_of(name: &str) -> &'static str {
+    if name.starts_with(char::is_uppercase) {
+        return PURE_TOKEN;
+    }
     match name {
-        _ if name.starts_with(char::is_uppercase) => PURE_TOKEN,
         "key" => "key",
         "pattern" => "pattern",
         "seconds" | "milliseconds" | "increment" | "decrement" | "cursor" | "count" | "index" | "client-id"

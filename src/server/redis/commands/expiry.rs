@@ -29,7 +29,10 @@ impl ExpiryUnit {
     /// Parses a positive `number` of this unit into a time on the engine's clock. An error names the command of `args`.
     pub fn deadline(self, number: &[u8], args: &[Bytes], keys: &WorkingSet) -> Result<Time, String> {
         let number = integer(number)?;
-        let at = self.to_unix_millis(number, keys).filter(|_| number > 0).ok_or_else(|| invalid_time(args))?;
+        if number <= 0 {
+            return Err(invalid_time(args));
+        }
+        let at = self.to_unix_millis(number, keys).ok_or_else(|| invalid_time(args))?;
         Ok(engine_time(at, keys))
     }
 
@@ -70,28 +73,37 @@ pub fn expire(args: &[Bytes], keys: &mut WorkingSet, unit: ExpiryUnit) -> RespRe
     if gt && lt {
         return Err("ERR GT and LT options at the same time are not compatible".to_owned());
     }
+
     let new = unit.to_unix_millis(integer(&args[2])?, keys).ok_or_else(|| invalid_time(args))?;
     let key = parse_key(&args[1])?;
-    let is_allowed = |live: &LiveValue| match live.expires.map(|at| unix_millis(at, keys)) {
+    let Some(live) = keys.get(&key)? else { return Ok(Resp::Integer(0)) };
+    let is_allowed = match live.expires.map(|at| unix_millis(at, keys)) {
         Some(old) => !nx && (!gt || new > old) && (!lt || new < old),
         // No expiry counts as later than any.
         None => !xx && !gt,
     };
-    let Some(live) = keys.get(&key)?.filter(is_allowed) else { return Ok(Resp::Integer(0)) };
-    keys.put(key, live.value, Some(engine_time(new, keys))).map(|()| Resp::Integer(1))
+    if !is_allowed {
+        return Ok(Resp::Integer(0));
+    }
+
+    // The expiry is part of the entry, so the value is written again with it.
+    keys.put(key, live.value, Some(engine_time(new, keys)))?;
+    Ok(Resp::Integer(1))
 }
 
 pub fn persist(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let key = parse_key(&args[1])?;
     let Some(LiveValue { value, expires: Some(_) }) = keys.get(&key)? else { return Ok(Resp::Integer(0)) };
-    keys.put(key, value, None).map(|()| Resp::Integer(1))
+    keys.put(key, value, None)?;
+    Ok(Resp::Integer(1))
 }
 
 /// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`. They round to the nearest unit.
 pub fn ttl(args: &[Bytes], keys: &mut WorkingSet, unit: ExpiryUnit) -> RespResult {
-    let rounded = |at| ((unix_millis(at, keys) - unit.origin(keys)).max(0) + unit.millis / 2) / unit.millis;
-    let live = keys.get(&parse_key(&args[1])?)?;
-    Ok(Resp::Integer(live.map_or(NO_KEY, |live| live.expires.map_or(NO_EXPIRY, rounded))))
+    let Some(live) = keys.get(&parse_key(&args[1])?)? else { return Ok(Resp::Integer(NO_KEY)) };
+    let Some(expires) = live.expires else { return Ok(Resp::Integer(NO_EXPIRY)) };
+    let millis = (unix_millis(expires, keys) - unit.origin(keys)).max(0);
+    Ok(Resp::Integer((millis + unit.millis / 2) / unit.millis))
 }
 
 const NO_KEY: i64 = -2;

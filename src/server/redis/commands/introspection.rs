@@ -11,10 +11,10 @@ use crate::server::redis::working_set::WorkingSet;
 
 /// `COMMAND` and `COMMAND INFO`.
 pub fn info(args: &[Bytes], _: &mut WorkingSet) -> RespResult {
-    Ok(Resp::Array(match args.len() {
-        ..=2 => top_level().map(description).collect(),
-        _ => args[2..].iter().map(|name| find(name).map_or(Resp::Nil, description)).collect(),
-    }))
+    if args.len() <= 2 {
+        return Ok(Resp::Array(top_level().map(description).collect()));
+    }
+    Ok(Resp::Array(args[2..].iter().map(|name| find(name).map_or(Resp::Nil, description)).collect()))
 }
 
 /// `COMMAND LIST`. It lists subcommands only if it has a filter.
@@ -55,11 +55,14 @@ pub fn getkeys(args: &[Bytes], _: &mut WorkingSet) -> RespResult {
 
 /// Returns a line for each subcommand of the command in `args[0]`.
 pub fn help(args: &[Bytes], _: &mut WorkingSet) -> RespResult {
-    let lines = find(&args[0]).into_iter().flat_map(subcommands).map(docs_row).map(|[name, .., usage, summary]| {
+    let mut lines = Vec::new();
+    for subcommand in find(&args[0]).into_iter().flat_map(subcommands) {
+        let [name, .., usage, summary] = docs_row(subcommand);
         let name = name.replace('|', " ").to_uppercase();
-        Resp::bulk(format!("{}: {summary}", format!("{name} {usage}").trim_end()))
-    });
-    Ok(Resp::Array(lines.collect()))
+        let synopsis = format!("{name} {usage}");
+        lines.push(Resp::bulk(format!("{}: {summary}", synopsis.trim_end())));
+    }
+    Ok(Resp::Array(lines))
 }
 
 /// Returns a command's entry in the reply to `COMMAND`.
@@ -95,8 +98,12 @@ fn documentation(command: &RedisCommand) -> (&'static str, Resp) {
     let [name, since, group, complexity, usage, summary] = docs_row(command);
     let texts = [("summary", summary), ("since", since), ("group", group), ("complexity", complexity)];
     let mut fields = texts.map(|(field, text)| (field, Resp::bulk(text))).to_vec();
-    fields.extend((!usage.is_empty()).then(|| ("arguments", docs::arguments(usage))));
-    fields.extend(subcommands(command).next().map(|_| ("subcommands", map(subcommands(command).map(documentation)))));
+    if !usage.is_empty() {
+        fields.push(("arguments", docs::arguments(usage)));
+    }
+    if subcommands(command).next().is_some() {
+        fields.push(("subcommands", map(subcommands(command).map(documentation))));
+    }
     (name, map(fields))
 }
 

@@ -13,7 +13,10 @@ pub fn keys(args: &[Bytes]) -> Result<StoreCall, String> {
 
 pub fn scan(args: &[Bytes]) -> Result<StoreCall, String> {
     let cursor = parse_cursor(&args[1]).ok_or("ERR invalid cursor")?;
-    let (mut pattern, mut count, mut has_type) = (None, DEFAULT_COUNT, true);
+
+    let mut pattern = None;
+    let mut count = DEFAULT_COUNT;
+    let mut has_type = true;
     for option in args[2..].chunks(2) {
         match option {
             [name, number] if is(name, "count") => {

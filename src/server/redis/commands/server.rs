@@ -56,6 +56,7 @@ fn sections(server: &ServerInfo) -> [(&'static str, Vec<String>); 9] {
         line("copies", &engine.copies),
         line("behind_us", &engine.lag.0),
     ];
+
     [
         ("Server", general),
         ("Clients", vec![line("connected_clients", clients), line("maxclients", max_clients)]),
@@ -72,14 +73,17 @@ fn sections(server: &ServerInfo) -> [(&'static str, Vec<String>); 9] {
 pub fn config_get(args: &[Bytes], server: &ServerInfo) -> Resp {
     let patterns: Vec<_> = args[2..].iter().map(|arg| arg.to_ascii_lowercase()).collect();
     let is_wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
-    map(settings(server).into_iter().filter(|(name, _)| is_wanted(name)).map(|(name, value)| (name, Resp::bulk(value))))
+    let wanted = settings(server).into_iter().filter(|(name, _)| is_wanted(name));
+    map(wanted.map(|(name, value)| (name, Resp::bulk(value))))
 }
 
 /// `CONFIG SET` always fails, with the error that Redis gives for an unknown or an immutable setting.
 pub fn config_set(args: &[Bytes], server: &ServerInfo) -> Resp {
     let (pairs, []) = args[2..].as_chunks::<2>() else { return Resp::Error(SYNTAX.to_owned()) };
-    let (settings, first) = (settings(server), shown(&args[2]));
-    Resp::Error(match pairs.iter().find(|[name, _]| !settings.iter().any(|(known, _)| is(name, known))) {
+    let settings = settings(server);
+    let first = shown(&args[2]);
+    let unknown = pairs.iter().find(|[name, _]| !settings.iter().any(|(known, _)| is(name, known)));
+    Resp::Error(match unknown {
         Some([name, _]) => format!("ERR Unknown option or number of arguments for CONFIG SET - '{}'", shown(name)),
         None => format!("ERR CONFIG SET failed (possibly related to argument '{first}') - can't set immutable config"),
     })

@@ -94,10 +94,18 @@ pub static COMMANDS: &[RedisCommand] = &[
 pub fn resolve(args: &[Bytes]) -> Result<&'static RedisCommand, String> {
     let name = &args[0];
     // Only the table writes a subcommand with a bar.
-    let index = position(&[name]).filter(|_| !name.contains(&b'|')).ok_or_else(|| unknown_command(args))?;
+    if name.contains(&b'|') {
+        return Err(unknown_command(args));
+    }
+    let index = position(&[name]).ok_or_else(|| unknown_command(args))?;
     let command = &COMMANDS[index];
+
+    // The table is sorted, so a command's first subcommand is in the next row.
     let has_subcommands = COMMANDS.get(index + 1).is_some_and(|next| is_subcommand(next, command));
-    let Some(second) = args.get(1).filter(|_| has_subcommands) else { return Ok(command) };
+    if !has_subcommands {
+        return Ok(command);
+    }
+    let Some(second) = args.get(1) else { return Ok(command) };
     position(&[name, b"|", second]).map(|index| &COMMANDS[index]).ok_or_else(|| {
         format!("ERR unknown subcommand '{}'. Try {} HELP.", shortened(second, MAX_SHOWN), command.name.to_uppercase())
     })
@@ -130,7 +138,10 @@ fn position(parts: &[&[u8]]) -> Option<usize> {
 fn unknown_command(args: &[Bytes]) -> String {
     let mut rest = String::new();
     for arg in &args[1..] {
-        let Some(room @ 1..) = MAX_SHOWN.checked_sub(rest.len()) else { break };
+        if rest.len() >= MAX_SHOWN {
+            break;
+        }
+        let room = MAX_SHOWN - rest.len();
         rest += &format!("'{}' ", shortened(arg, room));
     }
     format!("ERR unknown command '{}', with args beginning with: {rest}", shortened(&args[0], MAX_SHOWN))

@@ -36,8 +36,12 @@ impl ReaderPool {
     /// Returns a pool of `threads`, counting the caller's. If the system refuses threads, the caller reads alone.
     pub fn new(threads: usize) -> ReaderPool {
         let others = threads.saturating_sub(1);
-        let named = ThreadPoolBuilder::new().num_threads(others).thread_name(|nth| format!("reader{nth}"));
-        ReaderPool { others: if others > 0 { named.build().ok() } else { None } }
+        // Asked for 0 threads, rayon would choose a number itself.
+        if others == 0 {
+            return ReaderPool { others: None };
+        }
+        let builder = ThreadPoolBuilder::new().num_threads(others).thread_name(|nth| format!("reader{nth}"));
+        ReaderPool { others: builder.build().ok() }
     }
 
     /// Reads each key, and passes the results to `load` in any order.
@@ -46,13 +50,22 @@ impl ReaderPool {
         let read = |share: &mut ReaderShare| share.reads = batch.read(&share.keys);
         match (&self.others, &mut shares[..]) {
             (Some(others), [own, rest @ ..]) if !rest.is_empty() => others.in_place_scope(|scope| {
-                rest.iter_mut().for_each(|share| scope.spawn(|_| read(share)));
+                for share in rest {
+                    scope.spawn(move |_| read(share));
+                }
                 read(own);
             }),
-            (_, shares) => shares.iter_mut().for_each(read),
+            (_, shares) => {
+                for share in shares {
+                    read(share);
+                }
+            }
         }
+
         for ReaderShare { keys, reads } in shares {
-            keys.iter().zip(reads).for_each(|(key, read)| load(key, read));
+            for (key, result) in keys.iter().zip(reads) {
+                load(key, result);
+            }
         }
     }
 
@@ -62,6 +75,7 @@ impl ReaderPool {
         if count <= 1 {
             return vec![ReaderShare { keys, reads: Vec::new() }];
         }
+
         let mut shares: Vec<ReaderShare> = (0..count).map(|_| ReaderShare::default()).collect();
         for key in keys {
             let node = batch.first_replica(&key).map_or(0, |node| node.0 as usize);

@@ -55,7 +55,13 @@ pub struct LockQueue {
 impl LockTable {
     /// Requests locks for a job, each at most once. Returns the number that it has to wait for.
     pub fn acquire(&mut self, job: u64, requests: &[LockRequest]) -> usize {
-        requests.iter().map(|(key, mode)| usize::from(!self.lock(key.as_ref()).acquire(job, *mode))).sum()
+        let mut awaited = 0;
+        for (key, mode) in requests {
+            if !self.lock(key.as_ref()).acquire(job, *mode) {
+                awaited += 1;
+            }
+        }
+        awaited
     }
 
     /// Releases a job's locks. Returns the jobs that get them, once for each lock.
@@ -64,7 +70,10 @@ impl LockTable {
         for (key, mode) in requests {
             let lock = self.lock(key.as_ref());
             lock.release(*mode, &mut granted);
-            if let Some(key) = key.as_ref().filter(|_| lock.holders == [0; 4]) {
+            // A lock without holders has no waiters either: the first of them would have got it.
+            if lock.holders == [0; 4]
+                && let Some(key) = key
+            {
                 self.keys.remove(key);
             }
         }
@@ -72,13 +81,17 @@ impl LockTable {
     }
 
     fn lock(&mut self, key: Option<&Key>) -> &mut LockQueue {
-        key.map_or(&mut self.store, |key| self.keys.entry(key.clone()).or_default())
+        match key {
+            Some(key) => self.keys.entry(key.clone()).or_default(),
+            None => &mut self.store,
+        }
     }
 }
 
 impl LockQueue {
     /// Grants the lock and returns true, or queues the job.
     fn acquire(&mut self, job: u64, mode: LockMode) -> bool {
+        // The waiters count too, or a stream of readers could starve a writer.
         let is_free = mode.is_compatible(self.holders) && mode.is_compatible(self.waiters);
         if is_free {
             self.holders[mode as usize] += 1;
@@ -91,7 +104,10 @@ impl LockQueue {
 
     fn release(&mut self, mode: LockMode, granted: &mut Vec<u64>) {
         self.holders[mode as usize] -= 1;
-        let (mut index, mut skipped) = (0, ModeCounts::default());
+
+        let mut index = 0;
+        // The jobs before `index`, which go on waiting. A later job must not overtake one that it conflicts with.
+        let mut skipped = ModeCounts::default();
         while let Some(&(job, mode)) = self.queue.get(index) {
             if mode.is_compatible(self.holders) && mode.is_compatible(skipped) {
                 self.queue.remove(index);
@@ -99,6 +115,7 @@ impl LockQueue {
                 self.holders[mode as usize] += 1;
                 granted.push(job);
             } else if mode == LockMode::Exclusive {
+                // All later jobs conflict with this one.
                 return;
             } else {
                 skipped[mode as usize] += 1;

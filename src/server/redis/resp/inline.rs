@@ -11,8 +11,12 @@ pub(super) fn split(mut rest: &[u8]) -> Option<Vec<Bytes>> {
         let unquoted = rest[start..].iter().take_while(|byte| !is_space(byte) && !matches!(byte, b'"' | b'\''));
         let mut word: Vec<u8> = unquoted.copied().collect();
         rest = &rest[start + word.len()..];
+        // As in Redis, a quote may open in the middle of a word.
         if let [quote @ (b'"' | b'\''), inner @ ..] = rest {
-            let (text, after) = unquote(*quote, inner).filter(|(_, after)| after.first().is_none_or(is_space))?;
+            let (text, after) = unquote(*quote, inner)?;
+            if after.first().is_some_and(|byte| !is_space(byte)) {
+                return None;
+            }
             word.extend(text);
             rest = after;
         }

@@ -78,7 +78,9 @@ impl Resp {
             Resp::NilArray => into.extend_from_slice(b"*-1\r\n"),
             Resp::Array(items) => {
                 length(b'*', items.len(), into);
-                items.iter().for_each(|item| item.encode(protocol, into));
+                for item in items {
+                    item.encode(protocol, into);
+                }
             }
             Resp::Map(pairs) => {
                 let (kind, count) = if is_resp3 { (b'%', pairs.len()) } else { (b'*', 2 * pairs.len()) };
@@ -103,9 +105,11 @@ fn length(kind: u8, length: usize, into: &mut BytesMut) {
     line(kind, decimal(length as i64, &mut [0; DIGITS]), into);
 }
 
-/// A number's digits, at the end of `into`: without the memory that formatting takes.
+/// Writes a number in decimal at the end of `into`, and returns that part. Unlike `to_string`, it does not allocate.
 pub fn decimal(number: i64, into: &mut [u8; DIGITS]) -> &[u8] {
-    let (mut rest, mut start) = (number.unsigned_abs(), DIGITS);
+    let mut rest = number.unsigned_abs();
+    let mut start = DIGITS;
+    // Zero has one digit too.
     while rest > 0 || start == DIGITS {
         start -= 1;
         into[start] = b'0' + (rest % 10) as u8;
@@ -126,6 +130,8 @@ pub const DIGITS: usize = 20;
 
 fn bulk(kind: u8, parts: &[&[u8]], into: &mut BytesMut) {
     length(kind, parts.iter().map(|part| part.len()).sum(), into);
-    parts.iter().for_each(|part| into.extend_from_slice(part));
+    for part in parts {
+        into.extend_from_slice(part);
+    }
     into.extend_from_slice(b"\r\n");
 }

@@ -79,7 +79,8 @@ impl RequestParser {
             if self.received.starts_with(b"*") {
                 let Some(count) = self.length(RespError::ArrayLine, RespError::ArrayLength)? else { return Ok(None) };
                 let count = usize::try_from(count.max(0)).ok().filter(|count| *count <= MAX_WORDS);
-                (self.missing, self.bytes) = (count.ok_or(RespError::ArrayLength)?, 0);
+                self.missing = count.ok_or(RespError::ArrayLength)?;
+                self.bytes = 0;
                 self.words.reserve_exact(self.missing.min(PREALLOCATED_WORDS));
             } else {
                 let Some(end) = self.line_end(b"\n", RespError::Inline)? else { return Ok(None) };
@@ -89,11 +90,13 @@ impl RequestParser {
                 }
             }
         }
+
         while self.missing > 0 {
             let Some(word) = self.bulk_string()? else { return Ok(None) };
             self.words.push(word);
             self.missing -= 1;
         }
+
         if self.bytes > MAX_LINE_BYTES {
             // Otherwise the connection would keep the memory of its largest request.
             self.received = BytesMut::from(&self.received[..]);
@@ -108,9 +111,14 @@ impl RequestParser {
                 return Err(RespError::NoBulk(*other));
             }
             let Some(length) = self.length(RespError::BulkLine, RespError::BulkLength)? else { return Ok(None) };
-            self.next_length = usize::try_from(length).ok().filter(|length| *length <= MAX_REQUEST_BYTES - self.bytes);
-            self.bytes += self.next_length.ok_or(RespError::BulkLength)?;
+            let length = usize::try_from(length).map_err(|_| RespError::BulkLength)?;
+            if length > MAX_REQUEST_BYTES - self.bytes {
+                return Err(RespError::BulkLength);
+            }
+            self.next_length = Some(length);
+            self.bytes += length;
         }
+
         let available = self.received.len();
         let Some(length) = self.next_length.take_if(|length| *length + CRLF.len() <= available) else {
             return Ok(None);
