@@ -178,10 +178,13 @@ impl Session {
         self.interrupt.set(false);
         let flow = self.run(line, context)?;
 
-        // A lesson's cluster is in memory, and the session's own does not change while it is open.
-        let is_on_disk = self.data_dir.is_some() && self.lesson.is_none();
-        if is_on_disk
-            && let Some(simulated) = self.subject.simulated()
+        // The line may have written to the session's own cluster before it opened a lesson.
+        let own = match &mut self.lesson {
+            Some(lesson) => Some(&mut *lesson.own_cluster),
+            None => self.subject.simulated(),
+        };
+        if self.data_dir.is_some()
+            && let Some(simulated) = own
             && let Err(error) = simulated.cluster.sync_host()
         {
             self.fail(None, error.into(), context)?;
