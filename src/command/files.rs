@@ -98,6 +98,12 @@ pub fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
     tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
 }
 
+/// Makes the name `path` durable. Without this a power loss could undo the rename that gave the file its name.
+pub fn sync_name(path: &Path) -> io::Result<()> {
+    // Windows cannot open a directory as a file.
+    if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
+}
+
 /// Returns the directory that `path` lies in.
 pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::prompt;
 use super::script::{file_error, file_name};
 use crate::api::recording::{RecordedEvent, Recording};
-use crate::command::files::{is_data_dir, parent, temporary_beside};
+use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
@@ -136,7 +136,8 @@ impl SaveTarget {
         file.as_file().sync_all()?;
         // The user has not agreed to overwrite a file that has appeared since the check.
         let persisted = if self.may_replace { file.persist(&path) } else { file.persist_noclobber(&path) };
-        persisted.map(drop).map_err(|error| error.error)
+        persisted.map_err(|error| error.error)?;
+        sync_name(&path)
     }
 }
 
