@@ -215,6 +215,8 @@ impl<'a> SeedRun<'a> {
 
         let has_begun = match self.apply(op) {
             Ok(()) => true,
+            // It was refused, because another change runs.
+            Err(Error::ChangeInProgress { .. }) => false,
             // A command that was only interrupted goes on by itself.
             Err(error) => error.code() == ErrorCode::ChangeInProgress,
         };
