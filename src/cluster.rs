@@ -86,7 +86,7 @@ const OPERATOR: NodeId = NodeId(u32::MAX);
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
     /// The replication factor, from 1 to `MAX_COPIES`.
-    pub copies: u8,
+    pub replicas: u8,
     /// The number of tokens (virtual nodes) of a node of weight 1.
     pub vnodes: u16,
     /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and so on. The default
@@ -127,10 +127,19 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> ClusterConfig {
-        let ClusterSettings { copies, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints } =
-            ClusterSettings::default();
+        let ClusterSettings {
+            replicas,
+            vnodes,
+            cache_entries,
+            sync,
+            levels,
+            timeout,
+            max_value,
+            recover_prefix,
+            hints,
+        } = ClusterSettings::default();
         ClusterConfig {
-            copies,
+            replicas,
             vnodes,
             cache_entries,
             sync,
@@ -156,7 +165,7 @@ impl ClusterConfig {
     /// Returns the settings that live nodes have too.
     pub(crate) fn settings(&self) -> ClusterSettings {
         let ClusterConfig {
-            copies,
+            replicas,
             vnodes,
             cache_entries,
             sync,
@@ -167,7 +176,7 @@ impl ClusterConfig {
             hints,
             ..
         } = *self;
-        ClusterSettings { copies, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints }
+        ClusterSettings { replicas, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints }
     }
 }
 
@@ -183,7 +192,7 @@ pub enum Backing {
         /// The directory.
         locked: LockedDir,
         /// `--replicas`, if the user gave it. It must match the directory (E140).
-        copies: Option<u8>,
+        replicas: Option<u8>,
         /// `--vnodes`, if the user gave it. It must match the directory (E140).
         vnodes: Option<u16>,
         /// The id that the cluster gets if the directory is new. It must be random, so that the logs of another
@@ -282,7 +291,7 @@ impl Cluster {
                 nodes: host::NodeMap::default(),
                 labels: BTreeMap::new(),
                 had_incarnations: BTreeMap::new(),
-                topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
+                topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
                 faults: faults::Faults::default(),
                 newest: Version::ZERO,
                 is_served: false,

@@ -98,7 +98,7 @@ impl KeyValueStore {
     /// Returns a builder for a store on disk, or with other settings.
     ///
     /// ```
-    /// let store = kvsim::KeyValueStore::builder().copies(2).tokens(64).build()?;
+    /// let store = kvsim::KeyValueStore::builder().replicas(2).vnodes(64).build()?;
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn builder() -> Builder {

@@ -8,7 +8,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Time};
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
     /// The number of replicas of a key.
-    pub copies: u8,
+    pub replicas: u8,
     /// The number of virtual nodes of a node of weight 1.
     pub vnodes: u16,
     /// The number of values in each node's cache.
@@ -30,7 +30,7 @@ pub struct ClusterSettings {
 impl Default for ClusterSettings {
     fn default() -> ClusterSettings {
         ClusterSettings {
-            copies: 3,
+            replicas: 3,
             vnodes: 128,
             cache_entries: 1_000,
             sync: SyncPolicy::Interval,

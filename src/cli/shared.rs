@@ -110,7 +110,7 @@ impl SharedFlags {
     fn config(&self) -> ClusterConfig {
         let defaults = ClusterConfig::default();
         ClusterConfig {
-            copies: self.replicas.unwrap_or(defaults.copies),
+            replicas: self.replicas.unwrap_or(defaults.replicas),
             vnodes: self.vnodes.unwrap_or(defaults.vnodes),
             cache_entries: self.cache_entries as usize,
             sync: self.sync,
@@ -169,7 +169,7 @@ impl SharedFlags {
     }
 
     pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
-        let (defaults, ClusterConfig { copies, vnodes, sync, seed, .. }) =
+        let (defaults, ClusterConfig { replicas: copies, vnodes, sync, seed, .. }) =
             (benchmark::Settings::new(flags), self.config());
         let nodes = self.nodes.map_or(defaults.nodes, usize::from);
         benchmark::Settings {

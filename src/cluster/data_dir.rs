@@ -76,18 +76,18 @@ impl ClusterDir {
             Backing::Directory { new_uid, .. } => new_uid,
             Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
         };
-        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
+        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.replicas, vnodes: config.vnodes, cluster_uid };
 
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
-            Backing::Directory { locked, copies, vnodes, .. } => {
+            Backing::Directory { locked, replicas: copies, vnodes, .. } => {
                 let (directory, labels) = Directory::open_locked(locked, &fresh)?;
                 directory.check_flags(copies, vnodes)?;
                 (directory, labels)
             }
         };
-        config.copies = directory.format.copies;
+        config.replicas = directory.format.copies;
         config.vnodes = directory.format.vnodes;
 
         // Each line of the note holds a label and the number of its power losses. Other lines are skipped.
@@ -374,7 +374,7 @@ impl Cluster {
 
         // Time resumes after the newest record, so that no version is issued twice.
         self.simulation.now = self.now.max(scan.time.plus(Time(1)));
-        self.simulation.config.copies = newest.record().copies;
+        self.simulation.config.replicas = newest.record().copies;
         self.simulation.config.vnodes = newest.record().vnodes;
         self.simulation.topology = Arc::clone(newest);
 

@@ -300,7 +300,7 @@ impl Cluster {
     }
 
     pub(super) fn empty_topology(&self) -> Arc<Topology> {
-        Arc::new(Topology::empty(self.config.copies, self.config.vnodes))
+        Arc::new(Topology::empty(self.config.replicas, self.config.vnodes))
     }
 
     /// Returns the configuration of a node that starts from its log alone.

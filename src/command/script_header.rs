@@ -38,7 +38,7 @@ impl ScriptHeader {
         ClusterConfig {
             nodes: self.nodes.map_or(DEFAULT_NODES, usize::from),
             seed: self.seed.unwrap_or(seed),
-            copies: self.replicas.unwrap_or(usual.copies),
+            replicas: self.replicas.unwrap_or(usual.replicas),
             vnodes: self.vnodes.unwrap_or(usual.vnodes),
             latency: self.latency.unwrap_or(usual.latency),
             ..usual

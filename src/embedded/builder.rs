@@ -18,7 +18,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNOD
 /// let store = KeyValueStore::builder()
 ///     .directory(path)
 ///     .sync(SyncPolicy::Always)
-///     .copies(3)
+///     .replicas(3)
 ///     .read_level(Level::One)
 ///     .write_level(Level::All)
 ///     .cache_entries(10_000)
@@ -36,20 +36,20 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Sets the tokens (virtual nodes) of a server of weight 1: 1 to 4,096, by default 150. More tokens spread the
-    /// keys more evenly: with 10 servers of 150 tokens the shares differ by about 8 % (one standard deviation).
+    /// Sets the virtual nodes of a server of weight 1: 1 to 4,096, by default 150. More of them spread the
+    /// keys more evenly: with 10 servers of 150 each, the shares differ by about 8 % (one standard deviation).
     ///
     /// A directory keeps the number it was made with.
-    pub fn tokens(self, tokens: u16) -> Builder {
-        Builder { tokens: Some(tokens), ..self }
+    pub fn vnodes(self, vnodes: u16) -> Builder {
+        Builder { tokens: Some(vnodes), ..self }
     }
 
-    /// Sets the copies of each key, each on another server: 1 to 7, by default 3. With fewer servers there are fewer
-    /// copies, until more are added.
+    /// Sets the replicas of each key, each on another server: 1 to 7, by default 3. With fewer servers there are fewer
+    /// replicas, until more are added.
     ///
     /// A directory keeps the number it was made with.
-    pub fn copies(self, copies: u8) -> Builder {
-        Builder { copies: Some(copies), ..self }
+    pub fn replicas(self, replicas: u8) -> Builder {
+        Builder { copies: Some(replicas), ..self }
     }
 
     /// Keeps the data in `path`, which is created if need be, locked while the store is open, and recovered from.
@@ -164,7 +164,7 @@ impl Builder {
     /// directory is as it was before.
     ///
     /// ```
-    /// let refused = kvsim::KeyValueStore::builder().copies(0).build();
+    /// let refused = kvsim::KeyValueStore::builder().replicas(0).build();
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {

@@ -248,7 +248,7 @@ fn storage_text(error: &StorageError) -> Option<String> {
             format!("cannot create {path} ({why}); check the path, or choose another directory")
         }
         StorageError::Contradiction { flag, given, kept, directory } => {
-            let setting = if *flag == "--replicas" { "copies" } else { "tokens" };
+            let setting = if *flag == "--replicas" { "replicas" } else { "vnodes" };
             format!(
                 "{directory} was created with {setting}({kept}), not {given}; omit the setting, or choose another \
                  directory"

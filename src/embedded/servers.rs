@@ -43,13 +43,13 @@ impl KeyValueStore {
     }
 
     /// Like [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
-    /// 1. Its tokens, `weight` times those of the [builder](super::Builder::tokens), are rounded and kept within 1 to 4,096.
+    /// 1. Its tokens, `weight` times those of the [builder](super::Builder::vnodes), are rounded and kept within 1 to 4,096.
     ///
     /// # Errors
     /// E401: the weight is not above zero. Others as for [`add_server`](KeyValueStore::add_server).
     ///
     /// ```
-    /// let store = kvsim::KeyValueStore::builder().copies(1).build()?;
+    /// let store = kvsim::KeyValueStore::builder().replicas(1).build()?;
     /// store.add_server("small")?;
     /// store.add_weighted_server("large", 2.0)?;
     /// store.set_many((0..1_000).map(|i| (format!("key{i}"), "x")))?;

@@ -33,8 +33,8 @@ pub struct Stats {
 pub struct ServerStats {
     /// Its name.
     pub label: String,
-    /// Its tokens on the ring.
-    pub tokens: u16,
+    /// The number of its virtual nodes.
+    pub vnodes: u16,
     /// Keys of which it holds a value.
     pub keys: u64,
     /// Keys of which it is the primary: the first in their preference list.
@@ -94,7 +94,7 @@ impl KeyValueStore {
             let ServerCounts { held, primaries } = counts.remove(&member.id).unwrap_or_default();
             servers.push(ServerStats {
                 label: member.label.to_string(),
-                tokens: member.vnodes,
+                vnodes: member.vnodes,
                 keys: held,
                 primaries,
                 share: primaries as f64 / keys.max(1) as f64,

@@ -235,7 +235,7 @@ fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
     let backing = match locked {
-        Some(locked) => Backing::Directory { locked, copies, vnodes, new_uid: boot_id::random() },
+        Some(locked) => Backing::Directory { locked, replicas: copies, vnodes, new_uid: boot_id::random() },
         None => Backing::Memory,
     };
 
@@ -260,10 +260,10 @@ fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
         builder = builder.directory(path);
     }
     if let Some(copies) = settings.copies {
-        builder = builder.copies(copies);
+        builder = builder.replicas(copies);
     }
 
-    let store = builder.tokens(config.vnodes).build()?;
+    let store = builder.vnodes(config.vnodes).build()?;
     if store.server_count() == 0 {
         for number in 1..=config.nodes {
             store.add_server(&format!("node{number}"))?;

@@ -27,7 +27,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
         locked,
-        copies: *copies,
+        replicas: *copies,
         vnodes: *vnodes,
         new_uid: boot_id::random(),
     });
@@ -65,7 +65,7 @@ fn node_ids(cluster: &Cluster) -> Vec<String> {
 
 /// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
 fn opening(cluster: &Cluster, place: &str) -> String {
-    let ClusterConfig { copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
+    let ClusterConfig { replicas: copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
     let need = |level: Level| level.need(replicas(cluster));
     let needs = match (read, write) {
         (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
@@ -101,7 +101,7 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
 /// Returns the number of replicas that a key has now, or will have once there are nodes.
 fn replicas(cluster: &Cluster) -> usize {
     let nodes = cluster.members().len();
-    let copies = usize::from(cluster.config().copies);
+    let copies = usize::from(cluster.config().replicas);
     if nodes == 0 { copies } else { copies.min(nodes) }
 }
 

@@ -190,7 +190,7 @@ fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat)
         benchmark::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
     let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
 
-    let ClusterConfig { copies, vnodes, sync, levels, seed, .. } = *cluster.config();
+    let ClusterConfig { replicas: copies, vnodes, sync, levels, seed, .. } = *cluster.config();
     let members = cluster.members().len();
     let nodes = if (1..=MAX_NODES).contains(&members) { members } else { usual.nodes };
     let format = if format == OutputFormat::Json { benchmark::Format::Json } else { benchmark::Format::Text };

@@ -226,7 +226,7 @@ pub struct ReplayScript {
 impl ReplayScript {
     /// Begins the script of a cluster that was just opened with `nodes` nodes.
     fn new(config: &ClusterConfig, nodes: usize, is_new: bool) -> ReplayScript {
-        let ClusterConfig { copies, vnodes, seed, latency, levels: Levels { read, write }, .. } = config;
+        let ClusterConfig { replicas: copies, vnodes, seed, latency, levels: Levels { read, write }, .. } = config;
         let usual = ClusterConfig::default();
         let latency = if *latency == usual.latency { String::new() } else { format!(" --latency {latency}") };
         let mut lines =

@@ -213,7 +213,7 @@ impl UndoLog {
 
         let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
         restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
-        Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None, new_uid: self.new_uid })
+        Ok(Backing::Directory { locked: locked.clone(), replicas: None, vnodes: None, new_uid: self.new_uid })
     }
 
     /// Opens a cluster, and executes the first `count` entries on it.

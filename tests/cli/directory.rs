@@ -418,7 +418,7 @@ fn legacy_directory_opens() {
     let data = folder.path().join("d");
     let (locked, new_uid) =
         (LockedDir::lock(&data).expect("a lock"), xxhash_rust::xxh3::xxh3_64_with_seed(b"cluster", 1));
-    let backing = Backing::Directory { locked, copies: None, vnodes: None, new_uid };
+    let backing = Backing::Directory { locked, replicas: None, vnodes: None, new_uid };
     Cluster::open(ClusterConfig::default(), backing).expect("a cluster").0.close().expect("a close");
     // The merge of the expired keys begins a second segment, and only that gets a `.newest`.
     let puts: String = (0..1_200).map(|number| format!("put k{number} x --ttl 1s; ")).collect();

@@ -143,7 +143,7 @@ fn removal_is_crash_atomic() {
 
 #[test]
 fn unreplicated_ring_changes_are_crash_atomic() {
-    let config = ClusterConfig { copies: 1, ..small(3) };
+    let config = ClusterConfig { replicas: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);
     crash_at_every_event(&config, 3, |cluster| cluster.start_remove_node("node1", false).unwrap(), 3, 2);
 }
@@ -494,9 +494,13 @@ fn voters(cluster: &Cluster) -> Vec<String> {
 fn directory_keeps_its_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing =
-        |copies, vnodes| Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies, vnodes, new_uid: 7 };
-    let config = ClusterConfig { copies: 2, vnodes: 8, ..small(1) };
+    let backing = |copies, vnodes| Backing::Directory {
+        locked: LockedDir::lock(&path).unwrap(),
+        replicas: copies,
+        vnodes,
+        new_uid: 7,
+    };
+    let config = ClusterConfig { replicas: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);
     cluster.sync_host().unwrap();
@@ -507,7 +511,7 @@ fn directory_keeps_its_settings() {
     assert_eq!(Cluster::open(small(1), backing(None, Some(9))).unwrap_err().code(), "KV-E140");
     let (mut cluster, opened) = Cluster::open(small(1), backing(None, None)).unwrap();
     assert!(!opened.is_new);
-    assert_eq!((cluster.config().copies, cluster.config().vnodes), (2, 8));
+    assert_eq!((cluster.config().replicas, cluster.config().vnodes), (2, 8));
     assert_filled(&mut cluster, 20);
     cluster.remove_node("node1", false).unwrap();
     assert!(!path.join("node1").exists());
@@ -520,7 +524,7 @@ fn open_detects_missing_log() {
     let config = small(5);
     for gone in [&["node2"][..], &["node1", "node2", "node3"]] {
         let disk = MemoryDisk::new();
-        let mut cluster = cluster_on(3, ClusterConfig { copies: 1, ..config.clone() }, on(&disk));
+        let mut cluster = cluster_on(3, ClusterConfig { replicas: 1, ..config.clone() }, on(&disk));
         fill(&mut cluster, 20);
         cluster.close().unwrap();
         for name in gone.iter().flat_map(|label| disk.list(label).unwrap().into_iter().map(move |name| (label, name))) {

@@ -160,7 +160,7 @@ fn restart_recovers_failed_log() {
 #[test]
 fn node_with_failed_log_tracks_topology() {
     for steps in (0..300).step_by(6) {
-        let mut cluster = cluster_of(3, ClusterConfig { copies: 2, ..small(1) });
+        let mut cluster = cluster_of(3, ClusterConfig { replicas: 2, ..small(1) });
         fill(&mut cluster, 10);
         cluster.set_disk("node2", Some(DiskFault::Slow)).unwrap();
         cluster.start_add_node("node4", 1.0).unwrap();

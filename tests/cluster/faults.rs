@@ -114,7 +114,7 @@ fn unlisted_node_reaches_both_sides() {
 
 #[test]
 fn one_way_partition_drops_one_direction() {
-    let mut cluster = cluster_of(2, ClusterConfig { copies: 2, ..small(1) });
+    let mut cluster = cluster_of(2, ClusterConfig { replicas: 2, ..small(1) });
     cluster.partition(&sides("node1 | node2"), true).unwrap();
     // The request is lost on its way there; the other way its answer is.
     assert!(cluster.put(b"apple", b"1", &via("node1", Level::All)).is_err());

@@ -13,7 +13,7 @@ use super::workload::assert_sound;
 use super::*;
 
 fn copies(copies: u8, seed: u64) -> ClusterConfig {
-    ClusterConfig { copies, ..small(seed) }
+    ClusterConfig { replicas: copies, ..small(seed) }
 }
 
 fn killed(cluster: &mut Cluster, nodes: &[u64]) -> Vec<String> {

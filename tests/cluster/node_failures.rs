@@ -191,7 +191,7 @@ fn removal_aborts_if_receiver_is_down() {
 #[test]
 fn removal_without_transfer_tolerates_down_node() {
     // Every node has every key.
-    let mut cluster = cluster_of(4, ClusterConfig { copies: 5, ..small(1) });
+    let mut cluster = cluster_of(4, ClusterConfig { replicas: 5, ..small(1) });
     fill(&mut cluster, 60);
     cluster.kill("node1").unwrap();
     cluster.remove_node("node2", false).unwrap();
@@ -285,7 +285,7 @@ fn removing_dead_node_requires_force() {
 
 #[test]
 fn forced_removal_reports_lost_keys() {
-    let mut cluster = cluster_of(3, ClusterConfig { copies: 1, ..small(2) });
+    let mut cluster = cluster_of(3, ClusterConfig { replicas: 1, ..small(2) });
     fill(&mut cluster, 30);
     let held = cluster.keys(Some("node2")).unwrap();
     assert!(!held.is_empty());

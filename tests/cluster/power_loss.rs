@@ -245,7 +245,7 @@ fn lost_data_is_restored_after_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let backing = || Backing::Directory {
         locked: LockedDir::lock(&directory.path().join("data")).unwrap(),
-        copies: None,
+        replicas: None,
         vnodes: None,
         new_uid: 7,
     };
@@ -286,7 +286,8 @@ fn reported_loss_stays_legal_after_growth() {
     for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;
         for seed in 0..10 {
-            let mut cluster = cluster_of(nodes, ClusterConfig { sync: SyncPolicy::Never, copies, ..small(seed) });
+            let mut cluster =
+                cluster_of(nodes, ClusterConfig { sync: SyncPolicy::Never, replicas: copies, ..small(seed) });
             cluster.advance(Time(5_000_000));
             cluster.put(b"apple", b"1", &PLAIN).unwrap();
             let names: Vec<String> = (1..=nodes).map(|number| format!("node{number}")).collect();

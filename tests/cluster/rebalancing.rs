@@ -107,7 +107,7 @@ fn weighted_ring_changes_copy_the_minimum() {
 
 #[test]
 fn joiner_gets_its_weighted_share() {
-    let mut cluster = cluster_of(3, ClusterConfig { copies: 1, ..ClusterConfig::default() });
+    let mut cluster = cluster_of(3, ClusterConfig { replicas: 1, ..ClusterConfig::default() });
     fill(&mut cluster, 3_000);
     let report = cluster.add_node("big", 3.0).unwrap();
     assert!((report.fair_share - 0.5).abs() < 1e-9);

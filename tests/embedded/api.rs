@@ -170,19 +170,19 @@ fn key_and_value_limits_are_enforced() {
 fn builder_rejects_out_of_range_settings() {
     let builder = KeyValueStore::builder;
     for refused in [
-        builder().tokens(0),
-        builder().tokens(4_097),
-        builder().copies(0),
-        builder().copies(8),
+        builder().vnodes(0),
+        builder().vnodes(4_097),
+        builder().replicas(0),
+        builder().replicas(8),
         builder().max_value(0),
         builder().max_value(MAX_VALUE_CAP + 1),
     ] {
         assert_eq!(code(refused.build()), "KV-E401");
     }
-    let error = builder().copies(8).build().unwrap_err();
+    let error = builder().replicas(8).build().unwrap_err();
     let text = "KV-E401 copies must be from 1 to 7, not 8; choose another value";
     assert_eq!(error.to_string(), text);
-    builder().tokens(1).copies(7).max_value(MAX_VALUE_CAP).cache_entries(0).build().unwrap();
+    builder().vnodes(1).replicas(7).max_value(MAX_VALUE_CAP).cache_entries(0).build().unwrap();
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn last_server_is_removable_only_when_empty() {
 
 #[test]
 fn data_survives_ring_changes() {
-    let store = KeyValueStore::builder().copies(2).build().unwrap();
+    let store = KeyValueStore::builder().replicas(2).build().unwrap();
     store.add_server("node0").unwrap();
     let keys = || (0..300).map(|i| format!("key{i}"));
     store.set_many(keys().map(|key| (key.clone(), key))).unwrap();
@@ -320,19 +320,19 @@ fn invalid_weight_is_refused() {
 
 #[test]
 fn weight_scales_vnodes_and_share() {
-    let store = KeyValueStore::builder().copies(1).build().unwrap();
+    let store = KeyValueStore::builder().replicas(1).build().unwrap();
     store.add_server("one").unwrap();
     store.add_weighted_server("three", 3.0).unwrap();
     store.set_many((0..4_000).map(|i| (format!("key{i}"), "x"))).unwrap();
     let stats = store.stats();
-    let tokens: Vec<u16> = stats.servers.iter().map(|server| server.tokens).collect();
+    let tokens: Vec<u16> = stats.servers.iter().map(|server| server.vnodes).collect();
     assert_eq!(tokens, [150, 450]);
     assert!((0.65..0.85).contains(&stats.servers[1].share), "{stats:?}");
     for (label, weight, tokens) in [("tiny", 1e-9, 1), ("huge", 1e9, 4_096)] {
         store.add_weighted_server(label, weight).unwrap();
         let stats = store.stats();
         let server = stats.servers.iter().find(|server| server.label == label).unwrap();
-        assert_eq!(server.tokens, tokens, "{label}");
+        assert_eq!(server.vnodes, tokens, "{label}");
     }
 }
 
@@ -354,7 +354,7 @@ fn stats_add_up() {
     assert_eq!(stats.servers.iter().map(|server| server.keys).sum::<u64>(), 597);
     assert_eq!(stats.servers.iter().map(|server| server.primaries).sum::<u64>(), 199);
     assert!((stats.servers.iter().map(|server| server.share).sum::<f64>() - 1.0).abs() < 1e-9);
-    assert!(stats.servers.iter().all(|server| server.log_bytes > 0 && server.tokens == 150));
+    assert!(stats.servers.iter().all(|server| server.log_bytes > 0 && server.vnodes == 150));
     assert!(stats.epoch > 0);
 }
 

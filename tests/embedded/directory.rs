@@ -114,19 +114,19 @@ fn open_store_locks_directory() {
 fn directory_keeps_vnodes_and_replicas() {
     let directory = tempfile::tempdir().unwrap();
     let builder = || KeyValueStore::builder().directory(directory.path());
-    let store = builder().tokens(8).copies(2).build().unwrap();
+    let store = builder().vnodes(8).replicas(2).build().unwrap();
     store.add_server("node1").unwrap();
     drop(store);
-    assert_eq!(code(builder().tokens(9).build()), "KV-E140");
-    assert_eq!(code(builder().copies(3).build()), "KV-E140");
+    assert_eq!(code(builder().vnodes(9).build()), "KV-E140");
+    assert_eq!(code(builder().replicas(3).build()), "KV-E140");
     let store = builder().build().unwrap();
     for label in ["node2", "node3"] {
         store.add_server(label).unwrap();
     }
     assert_eq!(store.servers_for_key("apple").unwrap().len(), 2);
-    assert!(store.stats().servers.iter().all(|server| server.tokens == 8));
+    assert!(store.stats().servers.iter().all(|server| server.vnodes == 8));
     drop(store);
-    builder().tokens(8).copies(2).build().unwrap();
+    builder().vnodes(8).replicas(2).build().unwrap();
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn wiped_log_is_refused_until_restored() {
 #[test]
 fn missing_log_is_refused_on_every_open() {
     let directory = tempfile::tempdir().unwrap();
-    let store = KeyValueStore::builder().directory(directory.path()).copies(1).build().unwrap();
+    let store = KeyValueStore::builder().directory(directory.path()).replicas(1).build().unwrap();
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).unwrap();
     }

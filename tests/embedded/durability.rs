@@ -46,7 +46,7 @@ impl Logs {
 }
 
 fn store(directory: &Path, level: Level) -> KeyValueStore {
-    let builder = KeyValueStore::builder().directory(directory).copies(COPIES as u8).write_level(level);
+    let builder = KeyValueStore::builder().directory(directory).replicas(COPIES as u8).write_level(level);
     // The operating system decides what is flushed: nothing but the commit before the answer writes.
     let store = builder.sync(SyncPolicy::Never).build().unwrap();
     for node in 1..=NODES {

@@ -10,7 +10,7 @@ use kvsim::KeyValueStore;
 #[test]
 fn scan_yields_stable_keys_exactly_once() {
     const WALKS: u64 = 40;
-    let store = KeyValueStore::builder().copies(1).tokens(8).build().unwrap();
+    let store = KeyValueStore::builder().replicas(1).vnodes(8).build().unwrap();
     store.add_server("node0").unwrap();
     let staying: BTreeMap<Vec<u8>, Vec<u8>> = (0..2_500_u32).map(|key| (name("stays", key), name("", key))).collect();
     store.set_many(&staying).unwrap();
@@ -53,7 +53,7 @@ fn scan_yields_stable_keys_exactly_once() {
 #[test]
 fn len_is_exact_during_ring_changes() {
     const KEYS: u32 = 2_000;
-    let store = KeyValueStore::builder().copies(1).tokens(8).build().unwrap();
+    let store = KeyValueStore::builder().replicas(1).vnodes(8).build().unwrap();
     store.add_server("node0").unwrap();
     store.set_many((0..KEYS).map(|key| (name("key", key), "x"))).unwrap();
     let done = AtomicBool::new(false);

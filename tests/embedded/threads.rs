@@ -109,7 +109,7 @@ fn removing_last_server_never_loses_writes() {
     let (mut removed, mut kept) = (0, 0);
     // Until both have happened several times: no timing decides.
     for round in 0.. {
-        let store = KeyValueStore::builder().tokens(1).build().unwrap();
+        let store = KeyValueStore::builder().vnodes(1).build().unwrap();
         store.add_server("node1").unwrap();
         store.set("gone", "x").unwrap();
         store.remove("gone").unwrap();

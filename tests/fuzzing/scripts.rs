@@ -99,7 +99,14 @@ impl Write for Written {
 fn config(supply: &mut Supply<'_>) -> ClusterConfig {
     let sync = supply.one_of(&[SyncPolicy::Interval, SyncPolicy::Always, SyncPolicy::Never]);
     let copies = supply.one_of(&[3, 1, 2, 5, MAX_COPIES as u8]);
-    ClusterConfig { copies, vnodes: 8, cache_entries: 4, sync, seed: supply.byte().into(), ..ClusterConfig::default() }
+    ClusterConfig {
+        replicas: copies,
+        vnodes: 8,
+        cache_entries: 4,
+        sync,
+        seed: supply.byte().into(),
+        ..ClusterConfig::default()
+    }
 }
 
 fn script(supply: &mut Supply<'_>) -> String {

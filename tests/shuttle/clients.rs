@@ -138,7 +138,7 @@ struct Run {
 impl Run {
     /// A store of node1, node2 and so on.
     fn new(servers: usize) -> Arc<Run> {
-        let store = KeyValueStore::builder().tokens(2).copies(COPIES as u8).cache_entries(1).build().unwrap();
+        let store = KeyValueStore::builder().vnodes(2).replicas(COPIES as u8).cache_entries(1).build().unwrap();
         for server in 1..=servers {
             assert!(store.add_server(&format!("node{server}")).unwrap());
         }

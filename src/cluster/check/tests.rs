@@ -25,7 +25,7 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_on(backing: Backing) -> Cluster {
-    cluster_with(ClusterConfig { copies: 2, vnodes: 16, ..ClusterConfig::default() }, backing)
+    cluster_with(ClusterConfig { replicas: 2, vnodes: 16, ..ClusterConfig::default() }, backing)
 }
 
 fn cluster_with(config: ClusterConfig, backing: Backing) -> Cluster {
@@ -252,8 +252,8 @@ fn staged_writes_are_not_reported_missing() {
 /// Three nodes with data in `path`.
 fn on_files(path: &Path, seed: u64) -> Cluster {
     let locked = LockedDir::lock(path).unwrap();
-    let backing = Backing::Directory { locked, copies: None, vnodes: None, new_uid: seed };
-    cluster_with(ClusterConfig { copies: 2, vnodes: 16, seed, ..ClusterConfig::default() }, backing)
+    let backing = Backing::Directory { locked, replicas: None, vnodes: None, new_uid: seed };
+    cluster_with(ClusterConfig { replicas: 2, vnodes: 16, seed, ..ClusterConfig::default() }, backing)
 }
 
 /// Puts another file of the same name in the place of `path`.

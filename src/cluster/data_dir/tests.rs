@@ -4,7 +4,7 @@ use super::*;
 use crate::storage::disk::{CrashEffect, FaultyDisk};
 
 fn config() -> ClusterConfig {
-    ClusterConfig { copies: 2, vnodes: 4, ..ClusterConfig::default() }
+    ClusterConfig { replicas: 2, vnodes: 4, ..ClusterConfig::default() }
 }
 
 fn open(disk: Arc<dyn Disk>) -> Result<Cluster, Error> {

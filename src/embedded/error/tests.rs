@@ -24,7 +24,9 @@ fn messages_avoid_cli_terms() {
         let text = error.to_string();
         assert!(text.starts_with(error.code()), "{text}");
         assert_eq!(format!("{error:?}"), text);
-        assert_eq!(foreign.iter().find(|word| text.contains(**word)), None, "{text}");
+        // `vnodes` is a method of the builder.
+        let words = text.replace("vnodes(", "");
+        assert_eq!(foreign.iter().find(|word| words.contains(**word)), None, "{text}");
         kinds.entry(format!("{:?}", error.kind())).or_default().insert(error.code());
     }
     insta::assert_debug_snapshot!(kinds);
@@ -62,8 +64,8 @@ fn calls() -> Vec<Error> {
 
 fn settings() -> Vec<Error> {
     let builders = [
-        KeyValueStore::builder().copies(0),
-        KeyValueStore::builder().tokens(0),
+        KeyValueStore::builder().replicas(0),
+        KeyValueStore::builder().vnodes(0),
         KeyValueStore::builder().max_value(0),
         KeyValueStore::builder().directory(""),
     ];
@@ -89,8 +91,8 @@ fn directories() -> Vec<Error> {
     let in_use = error(open(directory.path()));
     drop(store);
     let other_settings = [
-        error(KeyValueStore::builder().directory(directory.path()).copies(2).build()),
-        error(KeyValueStore::builder().directory(directory.path()).tokens(2).build()),
+        error(KeyValueStore::builder().directory(directory.path()).replicas(2).build()),
+        error(KeyValueStore::builder().directory(directory.path()).vnodes(2).build()),
     ];
     let simulated = tempfile::tempdir().unwrap();
     let format = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };

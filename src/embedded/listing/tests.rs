@@ -34,7 +34,7 @@ proptest! {
 
     #[test]
     fn len_matches_model(steps in prop::collection::vec(step(), 0..60)) {
-        let store = KeyValueStore::builder().tokens(4).build().unwrap();
+        let store = KeyValueStore::builder().vnodes(4).build().unwrap();
         store.add_server("server0").unwrap();
         let mut keys = BTreeSet::new();
         for step in steps {

@@ -1,7 +1,7 @@
 use crate::embedded::KeyValueStore;
 
 fn store() -> KeyValueStore {
-    let store = KeyValueStore::builder().tokens(8).build().unwrap();
+    let store = KeyValueStore::builder().vnodes(8).build().unwrap();
     for server in ["node1", "node2", "node3"] {
         store.add_server(server).unwrap();
     }

@@ -52,7 +52,7 @@ pub struct NodeDir {
 impl NodeDir {
     /// Opens the directory. A new one is for the cluster that was `joined`, or else for a new cluster.
     pub fn open(settings: &NodeSettings, joined: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
-        let copies = joined.map_or(settings.config.copies, |joined| joined.copies);
+        let copies = joined.map_or(settings.config.replicas, |joined| joined.copies);
         let vnodes = joined.map_or(settings.config.vnodes, |joined| joined.vnodes);
         let joined_uid = joined.and_then(|joined| u64::from_str_radix(&joined.cluster, 16).ok());
         let cluster_uid = joined_uid.unwrap_or_else(boot_id::random);

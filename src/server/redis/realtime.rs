@@ -210,7 +210,7 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
     fn stats(&self) -> EngineStats {
         let cluster = &self.reactor().cluster;
         let stats = cluster.quick_stats();
-        let copies = cluster.config().copies;
+        let copies = cluster.config().replicas;
         let lag = self.due().since(cluster.now());
         let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, stats.nodes, stats.nodes_up);
         EngineStats {

@@ -379,13 +379,13 @@ fn info_counts_expiring_keys() {
 
 /// A cluster of either kind with a node, which has these files.
 fn engines(directory: Option<&Path>) -> [Box<dyn RedisEngine>; 2] {
-    let builder = KeyValueStore::builder().tokens(1);
+    let builder = KeyValueStore::builder().vnodes(1);
     let builder = directory.iter().fold(builder, |builder, path| builder.directory(path.join("fast")));
     let store = builder.build().unwrap();
     store.add_server("node1").unwrap();
     let backing = directory.map_or(Backing::Memory, |path| Backing::Directory {
         locked: LockedDir::lock(&path.join("realtime")).unwrap(),
-        copies: None,
+        replicas: None,
         vnodes: None,
         new_uid: 7,
     });

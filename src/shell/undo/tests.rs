@@ -21,7 +21,7 @@ impl World {
         let locked = path.map(|path| LockedDir::lock(path).unwrap());
         let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
             locked,
-            copies: None,
+            replicas: None,
             vnodes: None,
             new_uid: 7,
         });

@@ -114,8 +114,8 @@ fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueS
     let settings = run.settings;
     let mut builder = KeyValueStore::builder()
         .directory(&run.directory)
-        .copies(settings.copies)
-        .tokens(settings.vnodes)
+        .replicas(settings.copies)
+        .vnodes(settings.vnodes)
         .sync(settings.sync)
         .read_level(settings.level)
         .write_level(settings.level);

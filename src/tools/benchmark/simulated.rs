@@ -12,8 +12,15 @@ use crate::types::rng::Rng;
 pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
     run.begin("loading");
     let Settings { nodes, copies, vnodes, sync, level, seed, .. } = *run.settings;
-    let config =
-        ClusterConfig { nodes, copies, vnodes, sync, levels: Levels::both(level), seed, ..ClusterConfig::default() };
+    let config = ClusterConfig {
+        nodes,
+        replicas: copies,
+        vnodes,
+        sync,
+        levels: Levels::both(level),
+        seed,
+        ..ClusterConfig::default()
+    };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
 
     let mut value = Vec::new();

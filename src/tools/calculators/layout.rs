@@ -125,7 +125,7 @@ pub fn featured(context: &QueryContext<'_>, vnodes: &[u64]) -> usize {
 
 /// Returns the copies of a key where `--replicas` is not given.
 pub fn default_copies(context: &QueryContext<'_>) -> u64 {
-    context.cluster.map_or(3, |cluster| cluster.config().copies.into())
+    context.cluster.map_or(3, |cluster| cluster.config().replicas.into())
 }
 
 /// Returns a range's share of all hashes.

@@ -222,7 +222,7 @@ impl Experiment<'_> {
         let Experiment { n, levels, asks_all_once, .. } = *self;
         let seed = RngStreams::new(self.model.seed).number(&format!("measure {n} {levels} {part}"));
         let shape =
-            ClusterConfig { nodes: 2 * n, copies: n as u8, vnodes: 1, table_shards: 1, ..ClusterConfig::default() };
+            ClusterConfig { nodes: 2 * n, replicas: n as u8, vnodes: 1, table_shards: 1, ..ClusterConfig::default() };
         let (mut cluster, _) =
             Cluster::open(ClusterConfig { levels, seed, timeout: TIMEOUT, asks_all_once, ..shape }, Backing::Memory)?;
         cluster.keep_only_counts();

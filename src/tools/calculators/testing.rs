@@ -10,7 +10,7 @@ use crate::command::{Command, CommandError, Query, parse, split};
 
 /// Returns four nodes of 8 tokens and `big` with 16, which hold two copies of 200 keys.
 pub fn session() -> Cluster {
-    let config = ClusterConfig { nodes: 4, vnodes: 8, copies: 2, ..ClusterConfig::default() };
+    let config = ClusterConfig { nodes: 4, vnodes: 8, replicas: 2, ..ClusterConfig::default() };
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.add_node("big", 2.0).unwrap();
     for number in 0..200 {

@@ -21,7 +21,7 @@ impl SeedPlan {
         let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
         // The number is drawn even if it is given, so the draws after it are the same either way.
         config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
-        config.copies = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
+        config.replicas = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
         config.vnodes = pick(&mut rng, &[4, 8, 16, 64]);
         config.sync = match profile {
             Profile::BeyondBudget => pick(&mut rng, &[SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Interval]),

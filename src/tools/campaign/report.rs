@@ -101,7 +101,7 @@ pub(super) fn failure(
         let faults = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
         format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(faults as u64, "fault"))
     });
-    let ClusterConfig { seed, nodes, copies, vnodes, sync, recover_prefix, .. } = small.config;
+    let ClusterConfig { seed, nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
     let cluster = format!("{nodes} nodes, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}"));

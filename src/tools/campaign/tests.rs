@@ -214,7 +214,7 @@ fn max_seed_does_not_overflow() {
 #[test]
 fn invalid_config_is_violation() {
     let mut plan = SeedPlan::draw(1, Profile::Network, None, 10);
-    plan.config.copies = 0;
+    plan.config.replicas = 0;
     let outcome = seed_run::play(&plan);
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
@@ -232,7 +232,7 @@ fn stranded_ring_change_is_not_violation() {
                 PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
             let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
-            let config = ClusterConfig { vnodes: 8, copies: 3, recover_prefix: true, ..drawn.config };
+            let config = ClusterConfig { vnodes: 8, replicas: 3, recover_prefix: true, ..drawn.config };
             seed_run::play(&SeedPlan { config, steps, ..drawn })
         });
         let outcomes: Vec<seed_run::SeedOutcome> = played.collect();
@@ -259,7 +259,7 @@ fn failure_report_matches_snapshot() {
         ask(plan::PlanOp::Get),
     ];
     let config =
-        ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, ..plan.config.clone() };
+        ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, replicas: 3, ..plan.config.clone() };
     let small = SeedPlan { config, steps, ..plan.clone() };
     let mut outcome = seed_run::play(&small);
     assert_eq!(outcome.violation, None);

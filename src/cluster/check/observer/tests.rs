@@ -20,7 +20,7 @@ const B: NodeId = NodeId(2);
 
 fn cluster() -> Cluster {
     let (mut cluster, _) =
-        Cluster::open(ClusterConfig { copies: 2, vnodes: 16, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        Cluster::open(ClusterConfig { replicas: 2, vnodes: 16, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.watch(true);
     cluster.add_node("a", 1.0).unwrap();
     cluster.add_node("b", 1.0).unwrap();

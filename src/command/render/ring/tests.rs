@@ -12,7 +12,7 @@ proptest! {
     fn picture_ranks_the_replicas(
         nodes in 1_usize..16, vnodes in 1_u16..40, copies in 1_u8..6, width in 40_usize..100, key in "[a-z]{1,8}",
     ) {
-        let config = ClusterConfig { nodes, vnodes, copies, ..ClusterConfig::default() };
+        let config = ClusterConfig { nodes, vnodes, replicas: copies, ..ClusterConfig::default() };
         let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width });
         picture(&mut out, &cluster.ring(), Some(&Key::new(key.as_bytes()).unwrap()));

@@ -215,7 +215,7 @@ fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
 
 fn is_only_database(cluster: &Cluster, database: u8) -> bool {
     let stats = cluster.quick_stats();
-    engine::is_only_database(database, &stats.held, cluster.config().copies, stats.nodes - stats.nodes_up)
+    engine::is_only_database(database, &stats.held, cluster.config().replicas, stats.nodes - stats.nodes_up)
 }
 
 /// Returns the hint for a command that a cluster in real time does not have.

@@ -107,7 +107,7 @@ impl SeedRun<'_> {
     }
 
     fn copies(&self) -> usize {
-        usize::from(self.plan.config.copies).min(self.labels().count())
+        usize::from(self.plan.config.replicas).min(self.labels().count())
     }
 
     /// Chooses as many nodes as a quorum can do without: first those that are down and the leader, then any.

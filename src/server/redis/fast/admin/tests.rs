@@ -8,7 +8,7 @@ use crate::server::redis::prompt;
 
 /// `node1` to `node5`, three copies, and forty keys.
 fn store() -> KeyValueStore {
-    let store = KeyValueStore::builder().tokens(16).build().unwrap();
+    let store = KeyValueStore::builder().vnodes(16).build().unwrap();
     for node in 1..=5 {
         store.add_server(&format!("node{node}")).unwrap();
     }

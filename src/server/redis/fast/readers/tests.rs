@@ -10,7 +10,7 @@ const KEYS: usize = 1_000;
 
 /// `node1` to `node5`, three copies; every other key has its own name for a value, but for one that was deleted.
 fn store() -> (KeyValueStore, Vec<Key>) {
-    let store = KeyValueStore::builder().tokens(16).build().unwrap();
+    let store = KeyValueStore::builder().vnodes(16).build().unwrap();
     for node in 1..=5 {
         store.add_server(&format!("node{node}")).unwrap();
     }
