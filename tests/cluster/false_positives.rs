@@ -152,3 +152,33 @@ fn destroyed_write_is_not_copied() {
     steps.extend([damage(2, DiskCorruption::Wiped), Nemesis(Restart(node(2)))]);
     play_clean(1, recovering(), steps);
 }
+
+/// Seed 10005775. Damage takes back the discards of a former owner, after the owners have purged the tombstones.
+#[test]
+fn rolled_back_former_owner_revives_no_deleted_key() {
+    for seed in 1..=6 {
+        let config = ClusterConfig { sync: SyncPolicy::Always, recover_prefix: true, ..super::small(seed) };
+        let mut cluster = super::cluster_of(3, config);
+        let keys: Vec<Vec<u8>> = (0..40).map(|key| format!("key{key}").into_bytes()).collect();
+        for key in &keys {
+            cluster.put(key, &[b'v'; 500], &RequestOptions::default()).unwrap();
+        }
+        for node in ["node4", "node5", "node6"] {
+            cluster.add_node(node, 1.0).unwrap();
+        }
+        for key in &keys {
+            cluster.delete(key, &RequestOptions::default()).unwrap();
+        }
+        for _ in 0..3 {
+            cluster.repair().unwrap();
+            cluster.advance(Time::SECOND);
+        }
+
+        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
+        cluster.restart("node1").unwrap();
+        assert_eq!(cluster.check().violations, [""; 0], "seed {seed}");
+        cluster.advance(Time(10_000_000));
+        assert_eq!(cluster.count(), 0, "seed {seed}");
+        assert_eq!(cluster.check().violations, [""; 0], "seed {seed}");
+    }
+}

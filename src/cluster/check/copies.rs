@@ -166,14 +166,16 @@ impl CopyCensus<'_> {
         Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), sim.label(id)))
     }
 
-    /// Returns true if a fault has taken the delete `version` from `node`, and the floor of another replica stands for it.
-    /// That floor hides the old copy from every read that asks both.
+    /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands for it. That floor hides
+    /// the old copy from every read that asks both, and refuses it in a hand-off.
     fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
         let has_floor = |other| {
             let lookup = self.sim.store(other).and_then(|store| store.version(store.epoch(), key).ok());
             lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
         };
-        self.acks.has_lost(node, key, version) && self.readable(key).any(has_floor)
+        // A former owner never got the delete. It has the old copy again if damage has taken its discard from the log.
+        let is_former_owner = !self.sim.topology.is_replica(node, key.token());
+        (is_former_owner || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
     }
 
     /// REP-2: checks that the replicas of a key are equal.

@@ -128,6 +128,12 @@ fn empty_cluster_needs_no_leader() {
     assert_eq!(seed_run::play(&plan).violation.map(|violation| violation.what), None);
 }
 
+/// Damage brings an expired value back to a former owner, after the owners have purged the key.
+#[test]
+fn former_owner_may_hold_a_purged_key() {
+    assert_seed_is_clean(10_005_775, Profile::Default);
+}
+
 /// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
 #[test]
 fn cleared_copy_may_be_dropped() {

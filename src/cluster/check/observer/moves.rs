@@ -142,14 +142,15 @@ impl Observer {
         let write = acks.newest(key);
         let was_durable = |node, version| acks.may_have_lost(sim, node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
+            let is_gone = write.is_some_and(|write| write.version >= copy.version && write.is_gone(sim.latest_clock()));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
             let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, copy.version);
-            // Owners end a TTL at different times, so some may have purged the value before this node has.
+            // Owners end a TTL at different times, so some may have purged the value before this node has. And
+            // damage can bring an old copy back to a former owner, long after the owners have purged its tombstone.
             let has_purged = |node| {
-                write.is_some_and(|write| write.is_gone(sim.latest_clock()))
-                    && sim.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
+                is_gone && sim.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
             let counts =
                 |node| (has_confirmed(node) && holds(node)) || was_durable(node, copy.version) || has_purged(node);
