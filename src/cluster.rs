@@ -7,8 +7,8 @@
 //!
 //! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
 //! Messages travel through the [`Network`], and a commit takes as long as the disk needs. No decision of the protocol
-//! belongs here. This module delivers the nodes' outputs, injects faults, and observes the nodes for the trace, the
-//! metrics and the checkers.
+//! belongs here. This module delivers the nodes' outputs and injects faults. `check/` has the checkers, and `record/`
+//! the trace, the metrics and the recording.
 //!
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.

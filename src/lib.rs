@@ -5,9 +5,9 @@
 //! `put apple red` at the prompt takes these steps, each in a file of `src/`:
 //!
 //! 1. `shell/session.rs` gets the line, and `command/parse.rs` makes a `Command` of it.
-//! 2. `command/execute.rs` hands the command to a backend, here the simulated cluster.
+//! 2. `command/execute.rs` hands a `KeyRequest` to a backend (`api/backend.rs`), here the simulated cluster.
 //! 3. `cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
-//! 4. `topology.rs` asks the ring for the key's replicas, and says how many must answer.
+//! 4. `ring/topology.rs` asks the ring for the key's replicas, and says how many must answer.
 //! 5. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
 //! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
 //! 7. `cluster/transport.rs` carries the messages, and may delay or lose them.
@@ -18,7 +18,24 @@
 //! 12. `command/render/text.rs` puts the answer into words.
 //!
 //! `kvsim node` runs the same node, with sockets in step 7. [`KeyValueStore`] runs the same put on the caller's thread.
-//! The page [`contributing`](guide::contributing) has a map of the modules, and explains how they are tested.
+//!
+//! # The modules
+//!
+//! Each imports only from the rows below it. The page [`contributing`](guide::contributing) explains how they are tested.
+//!
+//! ```text
+//! cli                          arguments and exit codes
+//! shell                        the prompt, scripts, undo, the demo and the lessons
+//! server, tools                Redis, HTTP, kvsim node; benchmark, campaigns, calculators
+//! page                         the page in the browser
+//! command                      grammar, execution, text and JSON
+//! cluster, embedded, remote    the backends: simulated, library, live nodes
+//! api                          requests, reports, errors, the traits of a backend
+//! node                         one node: replica, coordinator, group commit
+//! protocol, storage            state machines and messages; log, table and cache
+//! ring                         tokens, and the replicas of each key
+//! types                        keys, versions, error codes, clocks, locks, random numbers
+//! ```
 //!
 //! # The library
 //!
@@ -46,6 +63,7 @@
 //! |---|---|
 //! | keep data in your program | [`KeyValueStore`], with settings from [`Builder`] |
 //! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
+//! | write code for any kind of cluster | [`api::Backend`] |
 //! | place keys by consistent hashing | [`ring::Ring`] |
 //! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`api::Error`] of the cluster |
 //! | learn the program | the [`guide`] |

@@ -1,11 +1,10 @@
-//! The servers that other programs talk to, and a client for them.
+//! The servers that other programs talk to.
 //!
-//! - [`node`]: one node of a cluster as a process of its own, and [`client`], which talks to such nodes.
+//! - [`node`]: one node of a cluster as a process of its own.
 //! - [`redis`]: a whole cluster in one process, behind the Redis protocol.
 //! - [`http`]: the HTTP server of both, in front of a [`service::Service`].
 //!
-//! Tests: the `tests` beside each module; `tests/processes.rs` and `tests/processes/client.rs` (nodes and client), `tests/redis`,
-//! `tests/cli/ui.rs`.
+//! Tests: the `tests` beside each module; `tests/processes`, `tests/redis` and `tests/cli/ui.rs`.
 
 pub mod http;
 mod limits;

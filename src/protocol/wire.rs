@@ -1,6 +1,6 @@
-//! Wire formats: the frames that `kvsim node` processes exchange, and the Redis protocol (`resp`).
+//! The frames that `kvsim node` processes exchange.
 //!
-//! Only the conversion between messages and bytes belongs here. Sockets are in `serve`.
+//! Only the conversion between messages and bytes belongs here. Sockets are in `server`.
 //!
 //! [`Frames`] reads what [`Envelope::encode`] and [`PeerList::encode`] wrote, and reports any other bytes as a
 //! [`FrameError`]. A flipped bit or a missing end is always noticed, and nothing is decoded before its checksum is
@@ -27,7 +27,7 @@
 //! - A decoded message takes less than a hundred times the memory of its frame. Decoding a topology also computes its
 //!   rings.
 //!
-//! Tests: `tests.rs` (pinned bytes, every cut and flipped bit), `resp/tests.rs`, and `tests/fuzzing/frames.rs`.
+//! Tests: `tests.rs` (pinned bytes, every cut and flipped bit) and `tests/fuzzing/frames.rs`.
 
 mod content;
 mod frame;
