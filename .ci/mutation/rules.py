@@ -54,9 +54,11 @@ class Mutant:
 
 
 def choose():
-    """Returns the chosen mutants of the working tree."""
+    """Returns the chosen mutants of the working tree. One that was missed once stays, whatever its hash is now."""
+    listed = {line.split()[0] for line in Path("tests/mutants.txt").read_text().splitlines() if line.strip()}
     paths = [path for path in sorted(Path("src").rglob("*.rs")) if module_of(path) in SHARES]
-    return [mutant for path in paths if not SPARED_FILES.search(str(path)) for mutant in find(path) if mutant.rank < 1]
+    mutants = [mutant for path in paths if not SPARED_FILES.search(str(path)) for mutant in find(path)]
+    return [mutant for mutant in mutants if mutant.rank < 1 or mutant.name in listed]
 
 
 def find(path):
