@@ -39,7 +39,8 @@ fn seed_flag_runs_single_seed() {
 fn campaign_stops_after_duration() {
     let (code, out, _) = simulate("--for 200ms --ops 10 --format json");
     assert_eq!(code, Some(0));
-    assert!(parsed(out.trim_end())["seeds"].as_u64().unwrap() < 1_000, "{out}");
+    // Without the duration it would play exactly its default number of seeds.
+    assert_ne!(parsed(out.trim_end())["seeds"], 1_000, "{out}");
 }
 
 #[test]

@@ -207,7 +207,8 @@ fn stats_add_up() {
     let placed = cluster.locate(b"key7").unwrap();
     assert_eq!(placed.replicas.len(), 3);
     assert!(placed.replicas.iter().all(|node| cluster.keys(Some(node)).unwrap().contains(&b"key7".to_vec())));
-    assert!(placed.token >= placed.hash || cluster.locate(b"key7").unwrap().token < placed.hash);
+    let tokens: Vec<u64> = cluster.ring().tokens.iter().map(|token| token.token).collect();
+    assert_eq!(placed.token, *tokens.iter().find(|token| **token >= placed.hash).unwrap_or(&tokens[0]));
     cluster.kill("node1").unwrap();
     let stats = cluster.stats();
     assert_eq!((stats.keys, stats.nodes[0].keys, stats.nodes[0].state), (200, 0, "down"));

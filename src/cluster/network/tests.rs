@@ -80,5 +80,5 @@ fn slow_factor_applies_both_ways() {
     network.set_slow(A, 1.0);
     assert_eq!(delay(network.send(A, B, Traffic::Data)), Time(3_000));
     network.set_latency(None);
-    assert!(delay(network.send(A, NodeId(3), Traffic::Data)) < Time(2_000) || network.latency == Latency::NETWORK);
+    assert_eq!(*network.latency(), Latency::NETWORK);
 }

@@ -259,9 +259,9 @@ fn replies_to_other_changes_are_ignored() {
     let change = world.remove(leader, NodeId(3));
     // What an earlier leader, or an earlier life, had asked.
     let late = [ChangeId { term: change.term - 1, ..change }, ChangeId { number: change.number + 1, ..change }];
-    let before = world.events.len();
     world.until(|world| world.is_at(leader, Stage::Fencing));
     let open = world.mail.len();
+    let events = world.events.len();
     for other in late {
         for (id, node) in [(0, 1), (1, 2), (2, 3)] {
             let fenced = Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default() });
@@ -271,7 +271,7 @@ fn replies_to_other_changes_are_ignored() {
         }
     }
     assert_eq!(world.mail.len(), open, "nothing follows from them");
-    assert!(world.events.len() > before);
+    assert_eq!(world.events.len(), events);
 }
 
 /// A repair commits no stage, so the next leader does not know about it.

@@ -310,7 +310,7 @@ proptest! {
     #[test]
     fn random_bytes_are_refused_or_valid(bytes in vec(any::<u8>(), 1..200), kind in 0_u8..4) {
         prop_assert!(first(&bytes).is_err());
-        prop_assert!(first(&[b"KVW\x01".as_slice(), &bytes].concat()).is_err());
+        prop_assert!(first(&[b"KVW".as_slice(), &[VERSION], &bytes].concat()).is_err());
         judge(kind, &bytes);
     }
 

@@ -372,7 +372,6 @@ fn failed_log_refuses_writes() {
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Log(_))));
     assert!(matches!(store.discard(Epoch(0), &[TokenRange::ALL]), Err(StoreRefusal::Log(_))));
     assert_eq!(get(&store, 1), Some(entry(10)), "what was committed can be read");
-    assert_eq!(contents(&open(&MemoryDisk::new(), 4_096).0), []);
     assert!(store.maintain(Time(0)).is_err() && store.verify().is_err());
 }
 

@@ -56,7 +56,7 @@ fn join_under_load_fails_no_request() {
     }
     let reply = world.reply(join);
     assert!(matches!(&reply, Resp::Text(text) if text.contains("node6")), "{reply:?}");
-    assert!(world.tell("check").lines().all(|line| !line.contains("violation") || line.contains('0')));
+    assert!(world.tell("check").starts_with("every checked invariant holds"));
     assert!(world.engine.reactor().cluster.check().violations.is_empty());
 }
 

@@ -186,7 +186,7 @@ fn prompt_key_commands_are_ordered_with_clients() {
     assert!(matches!(world.reply(line), Resp::Text(text) if text.contains('5')));
     assert_eq!(world.reply(incremented), Resp::Integer(6));
     let text = world.tell("explain get n");
-    assert!(text.contains("coordinator") || text.contains("node"), "{text}");
+    assert!(text.contains("coordinat"), "{text}");
     let text = world.tell("mput a 1 b 2; mget a b; del a; exists a");
     assert!(text.contains("a = 1") && text.contains("false"), "{text}");
     let Resp::Error(error) = world.say(&format!("mput a 1 {} 2", "k".repeat(2_000))) else { panic!() };
