@@ -98,7 +98,7 @@ pub struct ClusterConfig {
     pub sync: SyncPolicy,
     /// The consistency levels of requests that name none.
     pub levels: Levels,
-    /// The time limit of a client operation.
+    /// The timeout of a client operation.
     pub timeout: Time,
     /// The seed of all randomness.
     pub seed: u64,
@@ -284,6 +284,7 @@ impl Cluster {
         let (dir, labels) = data_dir::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
         let streams = RngStreams::new(config.seed);
+
         let mut cluster = Cluster {
             simulation: Simulation {
                 now: Time(0),
@@ -316,6 +317,7 @@ impl Cluster {
             outputs: Vec::new(),
             refusals: 0,
         };
+
         if report.is_new {
             cluster.create()?;
         } else {
@@ -348,12 +350,16 @@ impl Cluster {
         self.record(Recorder::before_event);
         let Some((at, event)) = self.queue.pop() else { return false };
         self.simulation.now = self.now.max(at);
-        match &event {
-            SimEvent::Arrive { envelope, number, .. } if self.network.is_cut(envelope.from, envelope.to) => {
-                self.lose_message(envelope, *number, "cut");
-            }
-            _ if self.faults.delays(&event) => self.defer(event),
-            _ => self.play(event),
+
+        // The link is checked on arrival, so a partition also loses the messages that were already under way.
+        if let SimEvent::Arrive { envelope, number, .. } = &event
+            && self.network.is_cut(envelope.from, envelope.to)
+        {
+            self.lose_message(envelope, *number, "cut");
+        } else if self.faults.delays(&event) {
+            self.defer(event);
+        } else {
+            self.play(event);
         }
         self.record(Recorder::after_event);
         true
@@ -370,11 +376,14 @@ impl Cluster {
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
         while self.has_event_by(until) {
             if self.is_interrupted() {
-                return self.log_clock();
+                self.log_clock();
+                return;
             }
             self.step();
             progress(self.now);
         }
+
+        // No event is left before `until`, but the clock has yet to get there.
         self.advance_part(until);
         self.log_clock();
     }
@@ -398,13 +407,17 @@ impl Cluster {
     /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
     pub(crate) fn is_interrupted(&self) -> bool {
         let InterruptState { planned, polls, stopped_at } = &self.interrupt;
+        // The calls are counted, so that a replay can stop at the same one.
         let poll = polls.replace(polls.get() + 1);
         let is_planned = planned.is_some_and(|planned| match planned {
             ReplayPoint::Poll(at) => poll >= at,
             ReplayPoint::Time(at) => self.now >= at,
         });
+
         let stops = is_planned || self.interrupt_flag.load(Ordering::Relaxed);
-        stopped_at.set(stopped_at.get().or(stops.then_some(poll)));
+        if stops && stopped_at.get().is_none() {
+            stopped_at.set(Some(poll));
+        }
         stops
     }
 
@@ -434,7 +447,12 @@ impl Cluster {
     }
 
     fn play(&mut self, event: SimEvent) {
-        let watched = event.node().filter(|_| self.is_watched()).map(|node| (node, self.involves_agent(&event)));
+        // Playing consumes the event and changes the agent, so the checkers' input is taken first.
+        let watched = match event.node() {
+            Some(node) if self.is_watched() => Some((node, self.involves_agent(&event))),
+            _ => None,
+        };
+
         match event {
             SimEvent::Arrive { envelope, is_damaged, number } => self.arrive(envelope, is_damaged, number),
             SimEvent::Committed { node, generation } => self.on_committed(node, generation),
@@ -451,6 +469,7 @@ impl Cluster {
                 self.record(|recorder, _| recorder.is_client_turn = false);
             }
         }
+
         if let Some((node, involves_agent)) = watched {
             self.checkers.after_event(&self.simulation, node, involves_agent);
         }

@@ -66,7 +66,7 @@ impl fmt::Display for NodeAddr {
 #[derive(Debug)]
 pub struct LiveClient {
     flags: ClientFlags,
-    /// Its levels, its timeout, and the virtual nodes of a static ring.
+    /// The consistency levels, the timeout, and the virtual nodes of a static ring.
     config: ClusterSettings,
     http: HttpClient,
     routing: RoutingTable,
@@ -85,9 +85,16 @@ impl LiveClient {
     /// # Errors
     /// E145 if no peer answers, or none knows a ring.
     pub fn connect(flags: ClientFlags, config: ClusterSettings) -> Result<(LiveClient, String), Error> {
-        let (http, routing) = (HttpClient::new(), RoutingTable::of_peers(&flags.peers, config.vnodes));
-        let (silent, unlisted, notes) = (BTreeMap::new(), Vec::new(), Vec::new());
-        let mut client = LiveClient { flags, config, http, routing, refresh_at: Time(0), silent, unlisted, notes };
+        let mut client = LiveClient {
+            http: HttpClient::new(),
+            routing: RoutingTable::of_peers(&flags.peers, config.vnodes),
+            flags,
+            config,
+            refresh_at: Time(0),
+            silent: BTreeMap::new(),
+            unlisted: Vec::new(),
+            notes: Vec::new(),
+        };
         client.fetch_first_ring()?;
         let opening = client.opening();
         Ok((client, opening))
@@ -122,58 +129,85 @@ impl LiveClient {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
             return Err(unanswered(asked, "start them (kvsim node PORT), or list other nodes with --peers"));
         }
+
         let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
         // Among several clusters, the first peer's counts.
         let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
         let foreign: Vec<bool> =
-            rings.iter().map(|ring| ring.as_ref().is_some_and(|it| it.cluster != cluster)).collect();
+            rings.iter().map(|ring| ring.as_ref().is_some_and(|ring| ring.cluster != cluster)).collect();
+
         if self.flags.is_static {
-            let sizes = peers.iter().zip(&rings).filter_map(|(peer, ring)| Some((peer, ring.as_ref()?.members.len())));
-            self.notes.extend(sizes.filter(|(_, size)| *size > 1).map(|(peer, size)| not_static(peer, size)));
+            for (peer, ring) in peers.iter().zip(&rings) {
+                if let Some(ring) = ring
+                    && ring.members.len() > 1
+                {
+                    self.notes.push(not_static(peer, ring.members.len()));
+                }
+            }
         } else {
-            let newest = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster).max_by_key(|it| it.epoch);
+            let own_rings = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster);
+            let newest = own_rings.max_by_key(|ring| ring.epoch);
             let asked = format!("no reachable node has joined a ring (tried {})", addresses(&peers));
             let remedy = "wait until they have joined, or list other nodes with --peers";
             self.routing = newest.ok_or_else(|| unanswered(asked, remedy))?;
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+
+        self.note_unused_peers(&pages, &foreign);
+        Ok(())
+    }
+
+    /// Notes the peers that are silent, outside the ring, or in another cluster. `foreign` has one flag per page.
+    fn note_unused_peers(&mut self, pages: &[(NodeAddr, Option<Json>)], foreign: &[bool]) {
         let members = self.routing.nodes();
         let member_at = |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
         for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
             self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
         }
+
         let mut separate = Vec::new();
-        for ((peer, page), is_foreign) in pages.iter().zip(foreign) {
+        for ((peer, page), &is_foreign) in pages.iter().zip(foreign) {
+            // Each peer of a static ring is a cluster of its own, so none is out of place.
             if is_foreign && !self.flags.is_static {
                 separate.push(&*peer.label);
             } else if page.is_some() && member_at(peer).is_none() {
                 self.notes.push(format!("{peer} is not in the ring, so it is not used"));
             }
         }
-        if let Some(member) = members.first().filter(|_| !separate.is_empty()) {
-            let (nodes, address) = (listed(&separate), &member.address);
+
+        if !separate.is_empty()
+            && let Some(member) = members.first()
+        {
+            let nodes = listed(&separate);
+            let address = &member.address;
             self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
             self.notes.push(format!(
                 "to make one cluster, start them with --join {address} and a new --data-dir; to spread keys over \
                  separate nodes, run kvsim client --static"
             ));
         }
-        Ok(())
     }
 
     /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
     fn opening(&mut self) -> String {
-        let (pages, all) = (self.pages(&self.routing.nodes(), "/status"), self.routing.members.len());
-        let reached: Vec<&str> = pages.iter().filter(|(_, page)| page.is_some()).map(|(it, _)| &*it.label).collect();
+        let pages = self.pages(&self.routing.nodes(), "/status");
+        let all = self.routing.members.len();
+        let answered = pages.iter().filter(|(_, page)| page.is_some());
+        let reached: Vec<&str> = answered.map(|(node, _)| &*node.label).collect();
+
         let some_of = if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
         let counted = |number: usize, noun| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
         let nodes = counted(all, "node");
         let copies = counted(self.routing.copies.into(), "replica");
+
+        // A node in an older term may still name a leader that has been replaced.
         let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
-        let ring = match newest.and_then(|status| status["leader"].as_str()) {
-            _ if self.flags.is_static => "client-side ring".to_owned(),
-            Some(leader) => format!("leader {leader}"),
-            None => "no leader".to_owned(),
+        let ring = if self.flags.is_static {
+            "client-side ring".to_owned()
+        } else if let Some(leader) = newest.and_then(|status| status["leader"].as_str()) {
+            format!("leader {leader}")
+        } else {
+            "no leader".to_owned()
         };
         format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached))
     }
@@ -183,14 +217,18 @@ impl LiveClient {
         if self.flags.is_static || self.http.now() < self.refresh_at {
             return;
         }
+
         let members = self.routing.nodes();
-        let others = self.flags.peers.iter().filter(|peer| members.iter().all(|it| it.address != peer.address));
+        let others = self.flags.peers.iter().filter(|peer| members.iter().all(|member| member.address != peer.address));
         let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
+        // Only the first few are asked, so the silent nodes go last.
         nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
+
         let fetch = |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
         let mut rings = nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.json()));
-        if let Some(ring) = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch)
-        {
+        // A peer may belong to another cluster, and a node may lag behind the ring that the client has already.
+        let current = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch);
+        if let Some(ring) = current {
             self.routing = ring;
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
@@ -200,14 +238,16 @@ impl LiveClient {
     fn get_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
         let requests = nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
         let responses = self.http.send_all(requests.collect());
-        nodes.iter().zip(&responses).for_each(|(node, response)| _ = self.observe(node, response.as_ref().err()));
+        for (node, response) in nodes.iter().zip(&responses) {
+            self.observe(node, response.as_ref().err());
+        }
         responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
     }
 
     /// Gets a page from each of `nodes`. A node that does not answer with a JSON object has none.
     fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
-        let pages =
-            self.get_each(nodes, path).into_iter().map(|response| Some(response?.json()).filter(Json::is_object));
+        let responses = self.get_each(nodes, path);
+        let pages = responses.into_iter().map(|response| Some(response?.json()).filter(Json::is_object));
         nodes.iter().cloned().zip(pages).collect()
     }
 
@@ -224,12 +264,15 @@ impl LiveClient {
     /// Returns the node called `label`, or all nodes without a label.
     fn select(&self, label: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
         let Some(label) = label else { return Ok(self.routing.nodes()) };
-        let node = self.routing.nodes().into_iter().find(|node| node.label == label);
-        Ok(vec![node.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.nodes() })?])
+        match self.routing.nodes().into_iter().find(|node| node.label == label) {
+            Some(node) => Ok(vec![node]),
+            None => Err(Error::UnknownNode { label: label.to_owned(), known: self.nodes() }),
+        }
     }
 
     /// Returns the longest wait for a node. It is short if the node did not answer last time.
     fn timeout_for(&self, node: &NodeAddr) -> Time {
+        // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
         let timeout = Time(self.config.timeout.0.saturating_add(self.config.timeout.0 / 4));
         if self.silent.contains_key(&node.address) { timeout.min(SHORT_TIMEOUT) } else { timeout }
     }
@@ -242,14 +285,19 @@ impl LiveClient {
     /// Records that a node has answered, or its `failure` to. Returns true if it has newly fallen silent.
     fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
         match failure {
-            None => drop(self.silent.remove(&node.address)),
-            Some(NoResponse::Stopped) => {}
+            None => {
+                self.silent.remove(&node.address);
+                false
+            }
+            // Ctrl-C says nothing about the node.
+            Some(NoResponse::Stopped) => false,
             Some(_) => {
+                // The node may have left the ring, or moved to another address.
                 self.refresh_at = Time(0);
-                return self.silent.insert(node.address.clone(), self.http.now().plus(SILENT_FOR)).is_none();
+                let until = self.http.now().plus(SILENT_FOR);
+                self.silent.insert(node.address.clone(), until).is_none()
             }
         }
-        false
     }
 }
 

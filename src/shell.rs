@@ -151,7 +151,7 @@ impl ShellError {
             Self::Cluster(inner) => inner.diagnostic(),
             Self::Members(conflict) => Diagnostic::new(ErrorCode::SettingConflict, conflict.to_string()).hint(
                 "omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or \
-                     another --data-dir",
+                 another --data-dir",
             ),
             Self::Port(port, why) => {
                 Diagnostic::new(ErrorCode::CannotListen, format!("cannot listen on port {port}: {why}"))
@@ -184,7 +184,10 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
 pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let (mut client, opening) = LiveClient::connect(flags, options.config.settings())?;
     let mut output = options.printer();
-    output.greet(&[opening], &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
+    let notes = client.take_notes();
+    let suggestions = options.is_interactive().then(|| client.suggestions());
+    output.greet(&[opening], &notes, suggestions);
+
     let mut session = Session::new(Subject::Live(Box::new(client)), output);
     session.trusts_scripts = options.trusts_scripts;
     run_to_the_end(session, options)
@@ -193,6 +196,7 @@ pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionS
 fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let interactive = options.is_interactive();
     let ran = if interactive { prompt::run(&mut session) } else { run_script(&mut session, options, true) };
+    // An error goes to `end` too, so that the cluster is closed in every case.
     session.end(ran, interactive)
 }
 
@@ -201,6 +205,7 @@ fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: b
     if handles_ctrl_c {
         session.set_interrupt(CtrlC::listen(script.waker.clone()));
     }
+
     match script.run(session, LineContext { bail: options.bail, ..LineContext::default() }) {
         Err(CommandError::Output(error)) => Err(error.into()),
         ran => Ok(ran?),

@@ -230,7 +230,7 @@ impl Error {
             Self::AllDown => error("all nodes are down".to_owned()).hint("restart them (at the prompt: restart NODE)"),
             Self::LeavingNodeDown { label } => error(format!("node '{label}' is down")).hint(format!(
                 "restart it first (at the prompt: restart {label}), or copy from the survivors (removenode \
-                     {label} --force)"
+                 {label} --force)"
             )),
             Self::LeavingNodeSuspect { label } => {
                 error(format!("node '{label}' does not answer, but is not declared dead yet"))
@@ -327,32 +327,31 @@ impl Error {
             }
             Self::ChangeHasNoLeader { percent, why, remedy } => error(format!(
                 "the ring change ({percent} %) has no leader: {why}: the change resumes, or is rolled back, \
-                     once a leader is elected"
+                 once a leader is elected"
             ))
             .hint(remedy.to_owned()),
-            Self::LastCopy { label, keys } => error(format!(
-                "'{label}' is the last node and holds {keys} {}",
-                if *keys == 1 { "key" } else { "keys" }
-            ))
-            .unchanged()
-            .hint("add another node first, or delete the keys"),
+            Self::LastCopy { label, keys } => {
+                let noun = if *keys == 1 { "key" } else { "keys" };
+                error(format!("'{label}' is the last node and holds {keys} {noun}"))
+                    .unchanged()
+                    .hint("add another node first, or delete the keys")
+            }
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
                     "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
                      disk has failed)"
                 ))
             }
-            Self::ReceiverRecovering { label, awaited } => error(format!(
-                "node '{label}' has lost data and cannot be restored until {} {} up, so the ring change was \
-                     rolled back",
-                awaited.join(" and "),
-                if awaited.len() == 1 { "is" } else { "are" }
-            ))
-            .hint(format!(
-                "bring {} back first (at the prompt: restart {})",
-                if awaited.len() == 1 { "it" } else { "them" },
-                awaited.first().map_or("", String::as_str)
-            )),
+            Self::ReceiverRecovering { label, awaited } => {
+                let nodes = awaited.join(" and ");
+                let first = awaited.first().map_or("", String::as_str);
+                let (verb, pronoun) = if awaited.len() == 1 { ("is", "it") } else { ("are", "them") };
+                error(format!(
+                    "node '{label}' has lost data and cannot be restored until {nodes} {verb} up, so the ring change \
+                     was rolled back"
+                ))
+                .hint(format!("bring {pronoun} back first (at the prompt: restart {first})"))
+            }
             Self::ReceiverNotRestored { label } => error(format!(
                 "node '{label}' has lost data and is not restored yet, so the ring change was rolled back"
             ))

@@ -129,18 +129,30 @@ impl SharedFlags {
 
     /// Returns the data directory: none with `--ephemeral`, else `--data-dir`, else `default`.
     fn directory(&self, default: Option<PathBuf>) -> Option<PathBuf> {
-        self.data_dir.clone().or(default).filter(|_| !self.ephemeral)
+        if self.ephemeral { None } else { self.data_dir.clone().or(default) }
     }
 
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
-        let default = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
-        let default = matches!(input, LineSource::Standard | LineSource::Prompt)
-            .then(|| default.unwrap_or("./kvsim-data".into()).into());
-        let (config, directory, nodes) = (self.config(), self.directory(default), self.nodes.map(usize::from));
-        let SharedFlags { replicas: copies, vnodes, bail, trust: trusts_scripts, .. } = *self;
-        let save = self.save.clone();
-        SessionOptions { config, copies, vnodes, nodes, directory, format, bail, input, save, trusts_scripts }
+        let default = if matches!(input, LineSource::Standard | LineSource::Prompt) {
+            let from_environment = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
+            Some(PathBuf::from(from_environment.unwrap_or("./kvsim-data".into())))
+        } else {
+            None
+        };
+
+        SessionOptions {
+            config: self.config(),
+            copies: self.replicas,
+            vnodes: self.vnodes,
+            nodes: self.nodes.map(usize::from),
+            directory: self.directory(default),
+            format,
+            bail: self.bail,
+            input,
+            save: self.save.clone(),
+            trusts_scripts: self.trust,
+        }
     }
 
     pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
@@ -169,8 +181,8 @@ impl SharedFlags {
     }
 
     pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
-        let (defaults, ClusterConfig { replicas: copies, vnodes, sync, seed, .. }) =
-            (benchmark::Settings::new(flags), self.config());
+        let defaults = benchmark::Settings::new(flags);
+        let ClusterConfig { replicas: copies, vnodes, sync, seed, .. } = self.config();
         let nodes = self.nodes.map_or(defaults.nodes, usize::from);
         benchmark::Settings {
             nodes,
@@ -187,11 +199,12 @@ impl SharedFlags {
 
 /// Returns true if a subcommand supports a shared flag, named without its dashes.
 fn supports(subcommand: &str, flag: &str) -> bool {
+    if let Some(spec) = super::queries::find(subcommand) {
+        return flag == "format" || spec.flag(&format!("--{flag}")).is_some();
+    }
+
     let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
     match subcommand {
-        _ if let Some(spec) = super::queries::find(subcommand) => {
-            flag == "format" || spec.flag(&format!("--{flag}")).is_some()
-        }
         // Each chapter has its own cluster, and the output is text.
         "demo" | "--demo" => among("seed save"),
         "run --demo" => among("seed save trust"),
@@ -224,8 +237,12 @@ pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
     let (subcommand, inner) = match matches.subcommand() {
         Some(("serve", inner)) if inner.get_flag("fast") => ("serve --fast", inner),
         Some(("run", inner)) if inner.get_flag("demo") => ("run --demo", inner),
-        subcommand => subcommand.or(matches.get_flag("demo").then_some(("--demo", matches)))?,
+        Some(subcommand) => subcommand,
+        None if matches.get_flag("demo") => ("--demo", matches),
+        None => return None,
     };
+
+    // A shared flag may stand before or after the subcommand. A default value does not count as given.
     let is_given = |id: &str| [matches, inner].iter().any(|at| at.value_source(id) == Some(ValueSource::CommandLine));
     let flag = unsupported_flags(subcommand).into_iter().find(|flag| is_given(flag.get_id().as_str()))?;
     Some(format!("{subcommand} does not take --{}", flag.get_long().unwrap_or_default()))

@@ -26,7 +26,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARK: &[u8] = b"\xff\xfe";
 /// The number of keys between two reports of progress.
 const REPORT_EVERY: u64 = 500;
-/// The same for `fill`. A short one shows no bar.
+/// The number of keys between two reports of a `fill`. A shorter `fill` shows no progress bar.
 const FILL_REPORT_EVERY: u64 = 2_000;
 /// The most keys of a `fill`. A served cluster cannot be interrupted, and all keys are in memory.
 const MAX_FILL: usize = 1_000_000;
@@ -41,19 +41,25 @@ pub(super) fn fill(
     if !(1..=MAX_FILL).contains(&keys) {
         return Err(Error::Setting { setting: "the number of keys", given: keys, least: 1, most: MAX_FILL }.into());
     }
-    let (keys, mut took) = (keys as u64, Time(0));
+
+    let keys = keys as u64;
+    let mut took = Time(0);
     for number in 1..=keys {
         if backend.must_stop() {
             let holds = format!(" after {}", counted(number - 1, "key"));
             return Err(CommandError::Stopped { command: "fill", holds });
         }
-        let (key, value) = (format!("key{number}"), format!("value{number}"));
+
+        let key = format!("key{number}");
+        let value = format!("value{number}");
         let reply = put(backend, key.as_bytes(), value.as_bytes(), options);
-        took = took.plus(reply.map_err(|source| CommandError::Fill { number, source })?.took);
+        let report = reply.map_err(|source| CommandError::Fill { number, source })?;
+        took = took.plus(report.took);
         if number.is_multiple_of(FILL_REPORT_EVERY) {
             progress(Milestone::Filled(number, keys))?;
         }
     }
+
     // Otherwise `show` would find the last key on a quorum only.
     backend.finish_writes();
     Ok(Response::Filled { keys, took })
@@ -74,33 +80,47 @@ pub(super) fn load(
         _ => CommandError::file(&name, problem, &format!("{} acknowledged", lines_are(keys)), remedy),
     };
     let unreadable = |error: io::Error, keys| failure(&error.to_string(), keys, "check the name and the permissions");
+
     let (mut reader, size) = open(path).map_err(|error| unreadable(error, 0))?;
     let max_value = backend.max_value();
     let mut loaded = LoadProgress { keys: 0, bytes: (0, size), is_cleaned: false, done: false, took: Time(0) };
-    let (mut line, mut has_returns) = (Vec::new(), false);
+    let mut line = Vec::new();
+    let mut has_returns = false;
     while !backend.must_stop() {
         line.clear();
+        // Without a limit, a file without line ends would be read into memory whole.
         let mut limited = reader.by_ref().take(max_line(max_value) as u64 + 1);
         if limited.read_until(b'\n', &mut line).map_err(|error| unreadable(error, loaded.keys))? == 0 {
             return Ok(LoadProgress { done: true, ..loaded });
         }
+
         let is_first = loaded.bytes.0 == 0;
         loaded.bytes.0 += line.len() as u64;
-        if is_first && line == EXACT {
-            continue;
-        } else if is_first && line.starts_with(UTF_16_MARK) {
-            return Err(failure("is UTF-16", 0, "save it as UTF-8 and load again"));
-        } else if is_first {
-            (loaded.is_cleaned, has_returns) = (has_windows_marks(&line), line.ends_with(b"\r\n"));
+        let mut text = line.as_slice();
+        if is_first {
+            if line == EXACT {
+                continue;
+            }
+            if line.starts_with(UTF_16_MARK) {
+                return Err(failure("is UTF-16", 0, "save it as UTF-8 and load again"));
+            }
+            loaded.is_cleaned = has_windows_marks(&line);
+            // The first line decides for the whole file. In any other file, a final `\r` belongs to the value.
+            has_returns = line.ends_with(b"\r\n");
+            text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
+        if has_returns {
+            text = text.strip_suffix(b"\r\n").unwrap_or(text);
+        }
+
         let number = loaded.keys + 1;
-        let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| is_first).unwrap_or(&line);
-        let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
         let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "fix the line and load again");
         let (key, value) = parse_line(text, max_value).map_err(malformed)?;
         let reply = put(backend, &key, &value, options);
         let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?;
-        (loaded.keys, loaded.took) = (number, loaded.took.plus(report.took));
+
+        loaded.keys = number;
+        loaded.took = loaded.took.plus(report.took);
         if loaded.keys.is_multiple_of(REPORT_EVERY) {
             progress(Milestone::Loaded(loaded))?;
         }
@@ -134,7 +154,10 @@ fn parse_line(line: &[u8], max_value: usize) -> Result<(Vec<u8>, Vec<u8>), &'sta
         return Err("is longer than the largest key and value");
     }
     let mut parts = line.splitn(2, |byte| *byte == b'\t').map(<[u8]>::to_vec);
-    parts.next().zip(parts.next()).ok_or("has no tab between key and value")
+    match (parts.next(), parts.next()) {
+        (Some(key), Some(value)) => Ok((key, value)),
+        _ => Err("has no tab between key and value"),
+    }
 }
 
 /// Returns the key and the value of a line in the quoted form, or `None` for any other line.
@@ -158,24 +181,33 @@ pub(super) fn dump(
         ErrorKind::AlreadyExists => failure("the file exists", "choose another name"),
         _ => failure(&error.to_string(), "check the name, the permissions and the space"),
     };
+
     // Checked before the long work too, not only when the file gets its name.
     if path.symlink_metadata().is_ok() {
         return Err(unwritable(ErrorKind::AlreadyExists.into()));
     }
+
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
-    let (mut keys, mut bytes) = (0, 0);
+    let mut keys = 0;
+    let mut bytes = 0;
     for key in backend.scan()?.found {
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
+
+        // The key may have expired or been deleted since the scan.
         let Some(value) = get(backend, &key, options)?.value else { continue };
         let line = format_line(&key, &value);
+        // Otherwise `load` would take these bytes for the marks of Windows.
         if keys == 0 && has_windows_marks(&line) {
             file.write_all(EXACT).map_err(unwritable)?;
         }
         file.write_all(&line).map_err(unwritable)?;
-        (keys, bytes) = (keys + 1, bytes + line.len() as u64);
+        keys += 1;
+        bytes += line.len() as u64;
     }
+
+    // The content is synced before the file gets its name, or a power loss could leave a partial dump under it.
     let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
     file.as_file().sync_all().map_err(unwritable)?;
     file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;

@@ -77,9 +77,10 @@ impl UsageError {
         if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
             return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
         }
+
         let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
         let meant = command.map(|command| {
-            // add node node4
+            // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
             let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
             let words = arguments.map(|word| escape::word(&word.bytes));
             let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
@@ -90,9 +91,13 @@ impl UsageError {
 
     /// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
     fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
-        let first = Some(typed.clone()).filter(|typed| typed != "kvsim");
+        let first = if typed == "kvsim" { None } else { Some(typed.clone()) };
         let words: Vec<_> = first.into_iter().chain(arguments.iter().map(|word| escape::word(&word.bytes))).collect();
-        let line = Some(words.join(" ")).filter(|line| line.len() <= MAX_REPEATED).unwrap_or_else(|| "..".to_owned());
+        let mut line = words.join(" ");
+        if line.len() > MAX_REPEATED {
+            line = "..".to_owned();
+        }
+
         match words.first().and_then(|word| grammar::find(word)) {
             Some(_) => UsageError::UnknownCommand { typed, meant: Some(line) },
             None => UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() },
@@ -312,9 +317,10 @@ const MAX_REPEATED: usize = 60;
 const SUBCOMMANDS: [&str; 4] = ["ui", "guide", "serve", "simulate"];
 
 fn other_help(typed: &str) -> &'static str {
-    match typed.to_ascii_uppercase().starts_with("KV-E") {
-        true => "run kvsim guide errors in your shell",
-        false => "help all lists the commands and terms",
+    if typed.to_ascii_uppercase().starts_with("KV-E") {
+        "run kvsim guide errors in your shell"
+    } else {
+        "help all lists the commands and terms"
     }
 }
 

@@ -56,7 +56,9 @@ impl StoreBackend {
         let mut stored = StoredKeys::default();
         for (key, holders) in self.store.key_holders() {
             stored.keys.push(key);
-            holders.into_iter().for_each(|holder| *stored.copies.entry(holder).or_default() += 1);
+            for holder in holders {
+                *stored.copies.entry(holder).or_default() += 1;
+            }
         }
         stored
     }
@@ -68,6 +70,7 @@ impl StoreBackend {
         let record = topology.record();
         let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
         let is_in = |members: &[Member]| members.iter().any(|member| member.id == node);
+
         match failure {
             Some(StorageError::DiskFull { .. }) => "read-only",
             Some(_) => "stopped",
@@ -90,11 +93,13 @@ impl Backend for StoreBackend {
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         let clock = MonotonicClock::start();
+        // The store consumes the request, and `on_put` needs the key afterwards.
         let put = matches!(request.action, KeyAction::Put(_)).then(|| request.key.clone());
         let mut reply = self.store.request(request)?;
         if let Some(key) = put {
             (self.on_put)(&key);
         }
+
         match &mut reply {
             OpReport::Read(report) => report.took = clock.now(),
             OpReport::Written(report) => report.took = clock.now(),
@@ -138,6 +143,7 @@ impl Administration<Option<AdminResult>> for StoreBackend {
         self.clock = MonotonicClock::start();
         let busy = |_| Error::ChangeInProgress { percent: self.store.ring_change().unwrap_or(0) };
         let _alone = self.admin.try_lock().map_err(busy)?;
+
         Ok(Some(match command {
             AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref())?,
             AdminCommand::RemoveNodes { labels, .. } => self.remove(&labels)?,
@@ -187,8 +193,11 @@ impl Inspection for StoreBackend {
     }
 
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        // Only the errors matter: a key that has no placement has no copies to show.
         self.placement(key)?;
-        let (key, topology) = (Key::new(key)?, self.store.topology());
+
+        let key = Key::new(key)?;
+        let topology = self.store.topology();
         let copy = |&node: &NodeId| {
             let found = self.store.replica(node).and_then(|replica| replica.store().peek(&key).ok());
             ReplicaCopy::of(self.label(node), found, self.store.now())
@@ -211,24 +220,30 @@ impl Inspection for StoreBackend {
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
-        let (ring, nodes) = (self.ring_report(), self.stats_report()?.nodes);
+        let ring = self.ring_report();
+        let nodes = self.stats_report()?.nodes;
         let status = |node: NodeReport| StatusReport::of(self.store.host_id(&node.id), node, &ring);
         Ok(nodes.into_iter().map(status).collect())
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        let (topology, percent) = (self.store.topology(), self.store.ring_change()?);
+        let topology = self.store.topology();
+        let percent = self.store.ring_change()?;
         let record = topology.record();
         let (_, next) = record.change.as_ref()?;
+
         let labels = |these: &[Member], but: &[Member]| {
             let named = these.iter().filter(|member| !but.contains(member)).map(|member| member.label.to_string());
             named.collect::<Vec<_>>().join(", ")
         };
-        let (joins, leave) = (labels(next, &record.members), labels(&record.members, next));
-        let what = match (joins.is_empty(), leave.contains(", ")) {
-            (false, _) => format!("{joins} joins"),
-            (true, false) => format!("{leave} leaves"),
-            (true, true) => format!("{leave} leave"),
+        let joining = labels(next, &record.members);
+        let leaving = labels(&record.members, next);
+        let what = if !joining.is_empty() {
+            format!("{joining} joins")
+        } else if leaving.contains(", ") {
+            format!("{leaving} leave")
+        } else {
+            format!("{leaving} leaves")
         };
         Some(ChangeUnderWay { stage: stage_name(topology.stage()), percent, what })
     }

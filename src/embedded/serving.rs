@@ -45,7 +45,7 @@ pub struct StoreSizes {
     pub up: usize,
     /// The reason why some log has stopped.
     pub failure: Option<Error>,
-    /// The copies of each key.
+    /// The number of replicas of each key.
     pub copies: u8,
     /// The keys with a value, summed over all servers.
     pub held: KeyCounts,
@@ -86,8 +86,8 @@ impl KeyValueStore {
         inner.clear_data(&inner.try_ring_lock()?)
     }
 
-    /// Makes the servers of every range equal. Afterwards they may drop what all know to be deleted or expired. Fails if
-    /// there is no server (E135), or the ring is changing (E301).
+    /// Makes the servers of every range equal. Afterwards they may purge the tombstones and expired values that all of
+    /// them have. Fails if there is no server (E135), or the ring is changing (E301).
     pub(crate) fn repair(&self) -> Result<TransferStats, Error> {
         let inner = self.try_inner()?;
         inner.repair(&inner.try_ring_lock()?)
@@ -96,15 +96,19 @@ impl KeyValueStore {
     /// Looks at about `limit` keys from the token `from` on, in (token, key) order. Returns those with a value, and the
     /// token to go on from. All keys of one token are in one page.
     pub(crate) fn page(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        let (mut keys, mut last) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut last = None;
         let rest = TokenRange { first: from, ..TokenRange::ALL };
         for (seen, (newest, _)) in MergedScan::new(self.inner(), rest, None, limit.saturating_add(1)).enumerate() {
             let token = Some(newest.key.token());
+            // The cursor is only a token, so a page cannot end between two keys of one token.
             if seen >= limit && last != token {
                 return (keys, token);
             }
             last = token;
-            keys.extend(newest.visible.then_some(newest.key));
+            if newest.visible {
+                keys.push(newest.key);
+            }
         }
         (keys, None)
     }
@@ -118,14 +122,22 @@ impl KeyValueStore {
     /// Returns the figures that need no look at each key.
     pub(crate) fn sizes(&self) -> StoreSizes {
         let StoreInner { driver, settings, directory, .. } = self.inner();
-        let (topology, nodes, is_on_disk) = (driver.topology(), driver.nodes(), directory.is_some());
-        let mut sizes =
-            StoreSizes { nodes: topology.nodes().len(), copies: settings.copies, is_on_disk, ..Default::default() };
+        let topology = driver.topology();
+        let nodes = driver.nodes();
+        let mut sizes = StoreSizes {
+            nodes: topology.nodes().len(),
+            copies: settings.copies,
+            is_on_disk: directory.is_some(),
+            ..Default::default()
+        };
+
         for replica in nodes.iter() {
             let stats = replica.store().stats();
             let failure = replica.store().failure();
             let serves = failure.is_none();
-            sizes.failure = sizes.failure.or(failure.map(|failure| reword_restart(failure.into())));
+            if sizes.failure.is_none() {
+                sizes.failure = failure.map(|failure| reword_restart(failure.into()));
+            }
             sizes.up += usize::from(serves);
             sizes.held.add(&stats.databases);
             // A server that has not yet heard of a clear still has the old data.
@@ -279,7 +291,7 @@ impl StoreInner {
     }
 }
 
-/// Rewords a hint to restart nodes. Those of `kvsim serve --fast` start and stop only with their process.
+/// Rewords a hint that says to restart nodes. The nodes of `kvsim serve --fast` start and stop only with its process.
 fn reword_restart(error: Error) -> Error {
     let restart = "start kvsim serve again";
     let hint = match &error {

@@ -34,12 +34,12 @@ impl NodeOutage {
             Self::Joining => error("the node is not in the ring yet".to_owned())
                 .hint("wait until it has joined, or ask another node"),
             Self::RolledBack => {
-                error("the node has lost part of its log, and is waiting for the other nodes to restore it".to_owned())
-                    .hint(
-                        "start the nodes that are down, remove permanently lost ones with removenode --force, or use \
+                let message = "the node has lost part of its log, and is waiting for the other nodes to restore it";
+                error(message.to_owned()).hint(
+                    "start the nodes that are down, remove permanently lost ones with removenode --force, or use \
                      --recover alone if this is the only member (if all are up, POST /repair on another node \
                      shows what is missing)",
-                    )
+                )
             }
             Self::Removed => error("the node is no longer in the ring".to_owned()).hint("ask another node"),
         }
@@ -66,13 +66,16 @@ impl Node {
 
     /// Returns true if the node is in its ring, and its join can no longer be aborted.
     pub fn is_member(&self) -> bool {
-        let (topology, me) = (self.replica.topology(), self.id());
+        let topology = self.replica.topology();
+        let me = self.id();
+        // A joining node is not among the members before the change ends, but from here on the change goes forward.
         let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
         topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
     }
 
     fn is_removed(&self) -> bool {
         let topology = self.replica.topology();
+        // A ring that has not given out this ID yet is older than the node's join, so it says nothing of a removal.
         self.id() < topology.record().next_node && topology.label(self.id()).is_none()
     }
 }

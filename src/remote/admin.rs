@@ -18,29 +18,39 @@ impl LiveClient {
     /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
     pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<AdminResult, Error> {
         let started = self.http.now();
-        labels.iter().try_for_each(|label| self.select(Some(label)).map(drop))?;
+        // An unknown name fails here, before anything is sent.
+        for label in &labels {
+            self.select(Some(label.as_str()))?;
+        }
         if labels.len() != 1
             && let Some(node) = self.reachable()?.into_iter().find(|node| labels.contains(&node.label))
         {
             return Err(Error::LeavingNodeUp { label: node.label });
         }
+
         // A failed count must not keep a node in the ring.
         let stored = self.stored_keys().ok();
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
         let result = self.post_to_any(&path, labels.first().map(String::as_str))?;
-        let (pairs, notes) = (pairs_of(&result), strings(&result, "notes"));
+        let pairs = pairs_of(&result);
+        let notes = strings(&result, "notes");
+        // The client's ring still has the removed nodes.
         self.refresh_at = Time(0);
         let took = self.http.now().since(started);
+
         // The report compares what the nodes have moved with the ring and the keys before the removal.
-        let (before, empty) = (self.routing.members.clone(), Topology::empty(self.routing.copies, self.config.vnodes));
+        let before = self.routing.members.clone();
+        let empty = Topology::empty(self.routing.copies, self.config.vnodes);
         let topology = |members| Topology::new(TopologyRecord { members, ..empty.record().clone() });
-        let (left, rest): (Vec<_>, _) = before.iter().cloned().partition(|it| labels.contains(&it.label.to_string()));
+        let (left, rest): (Vec<_>, _) =
+            before.iter().cloned().partition(|member| labels.contains(&member.label.to_string()));
         let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
         let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
         let Some((tracker, stored)) = tracker.zip(stored) else {
             return Ok(AdminResult::HandedOver { nodes: labels, pairs, notes, took });
         };
+
         let mut report =
             RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
         report.notes.extend(notes);
@@ -49,11 +59,17 @@ impl LiveClient {
 
     /// Runs anti-entropy: the replicas of every range are compared and made equal.
     pub(super) fn repair(&mut self) -> Result<AdminResult, Error> {
-        let (started, result) = (self.http.now(), self.post_to_any("/repair", None)?);
-        let [digests, tombstones, dropped] = ["digests", "tombstones", "dropped"].map(|name| number(&result, name));
+        let started = self.http.now();
+        let result = self.post_to_any("/repair", None)?;
+
+        let compared = RepairStats {
+            groups: 0,
+            digests: number(&result, "digests"),
+            tombstones: number(&result, "tombstones"),
+            dropped: number(&result, "dropped"),
+        };
         let left_out = strings(&result, "left_out");
-        let (compared, took) =
-            (RepairStats { groups: 0, digests, tombstones, dropped }, self.http.now().since(started));
+        let took = self.http.now().since(started);
         Ok(AdminResult::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
     }
 
@@ -61,8 +77,10 @@ impl LiveClient {
     pub(super) fn clear(&mut self) -> Result<AdminResult, Error> {
         let cleared = AdminResult::Cleared(self.key_count()?.found);
         if !self.flags.is_static {
-            return self.post_to_any("/clear", None).map(|_| cleared);
+            self.post_to_any("/clear", None)?;
+            return Ok(cleared);
         }
+
         // All or nothing, as far as that can be known beforehand.
         if let Some((peer, _)) = self.all_pages("/status")?.iter().find(|(_, page)| page.is_none()) {
             return Err(undelivered(format!("{peer} does not answer"), "start it again"));
@@ -75,7 +93,8 @@ impl LiveClient {
 
     /// Returns the nodes that answer now, at least one.
     fn reachable(&mut self) -> Result<Vec<NodeAddr>, Error> {
-        Ok(self.all_pages("/status")?.into_iter().filter_map(|(node, page)| page.map(|_| node)).collect())
+        let pages = self.all_pages("/status")?;
+        Ok(pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect())
     }
 
     /// Posts a command to a node that answers now; to the `leaving` node only if no other does.
@@ -89,7 +108,8 @@ impl LiveClient {
             // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
             Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
             Ok(response) => response.into_json(),
-            Err(it @ NoResponse::Unreached(_)) => Err(undelivered(it.describe(node), "try again")),
+            Err(failure @ NoResponse::Unreached(_)) => Err(undelivered(failure.describe(node), "try again")),
+            // The node may have received the command, and may still carry it out.
             Err(failure) => Err(Error::WriteUnanswered { asked: failure.describe(node) }),
         }
     }
@@ -100,8 +120,10 @@ fn after(done: &[String], error: Error) -> Error {
     if done.is_empty() {
         return error;
     }
+
     let cause = error.diagnostic();
     let message = format!("{} (already done: {})", cause.message, done.join(" and "));
+    // Some nodes have changed, whatever the cause says about its own request.
     Error::Relayed(Diagnostic { message, says_unchanged: false, is_indeterminate: true, ..cause })
 }
 

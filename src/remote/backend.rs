@@ -109,17 +109,24 @@ impl Inspection for LiveClient {
 
     /// Lists all keys, so it takes O(keys).
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        let (nodes, counters, stored) = (self.node_reports()?, self.counters()?, self.stored_keys()?);
+        let nodes = self.node_reports()?;
+        let counters = self.counters()?;
+        let stored = self.stored_keys()?;
         // The report itself names the nodes that are down.
         self.notes.clear();
+
         let nodes = nodes.into_iter().filter_map(|node| {
             let own = counters.iter().find(|counters| counters.id == node.id);
             let (cache_hits, cache_misses) = own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
             Some((self.routing.member(&node.id)?.id, NodeReport { cache_hits, cache_misses, ..node }))
         });
         let sum = |count: fn(&OperationCounts) -> u64| counters.iter().map(|node| count(&node.operations)).sum();
-        let all =
-            operations([sum(|it| it.ok), sum(|it| it.failed), sum(|it| it.indeterminate), sum(|it| it.in_flight)]);
+        let all = operations([
+            sum(|counts| counts.ok),
+            sum(|counts| counts.failed),
+            sum(|counts| counts.indeterminate),
+            sum(|counts| counts.in_flight),
+        ]);
         Ok(StatsReport::of(nodes, &stored, &self.routing.ring, all))
     }
 
@@ -128,8 +135,13 @@ impl Inspection for LiveClient {
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
-        let (pages, ring) = (self.all_pages("/status")?, self.ring_report());
-        self.notes.extend(self.routing.change.iter().map(|stage| format!("a ring change is in progress: {stage}")));
+        let pages = self.all_pages("/status")?;
+        let ring = self.ring_report();
+        if let Some(stage) = &self.routing.change {
+            self.notes.push(format!("a ring change is in progress: {stage}"));
+        }
+
+        // A node that is down names no cluster, but its host ID needs one.
         let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
         let reports = pages.iter().filter_map(|(node, status)| {
             // Each peer of a static ring is a cluster of its own.
@@ -143,12 +155,17 @@ impl Inspection for LiveClient {
 
 impl NodeViews for LiveClient {
     fn status_view(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let (node, ring) = (self.select(Some(label))?, self.ring_report());
-        let [Some(view), Some(status)] = ["/members", "/status"].map(|path| self.pages(&node, path).pop()?.1) else {
+        let node = self.select(Some(label))?;
+        let ring = self.ring_report();
+        let view = self.pages(&node, "/members").pop().and_then(|(_, page)| page);
+        let status = self.pages(&node, "/status").pop().and_then(|(_, page)| page);
+        let (Some(view), Some(status)) = (view, status) else {
             return Err(Error::NodeDown { label: label.to_owned() });
         };
+
         let report = |member: &Json| {
-            let (id, label) = (u32::try_from(member["number"].as_u64()?).ok()?, member["node"].as_str()?);
+            let id = u32::try_from(member["number"].as_u64()?).ok()?;
+            let label = member["node"].as_str()?;
             let host_id = node_uid(cluster_of(&status).unwrap_or_default(), label, NodeId(id));
             let vitality = match member_state(member) {
                 "up" => NodeStatus::Up,
@@ -166,9 +183,13 @@ impl NodeViews for LiveClient {
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;
-        let (mut members, mut leaders, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-        for ((node, view), (_, status)) in self.pages(&nodes, "/members").into_iter().zip(self.pages(&nodes, "/status"))
-        {
+        let views = self.pages(&nodes, "/members");
+        let statuses = self.pages(&nodes, "/status");
+
+        let mut members = Vec::new();
+        let mut leaders = Vec::new();
+        let mut notes = Vec::new();
+        for ((node, view), (_, status)) in views.into_iter().zip(statuses) {
             let (Some(view), Some(status)) = (view, status) else {
                 if seen_by.is_some() || self.http.is_interrupted() {
                     return Err(Error::NodeDown { label: node.label });
@@ -186,6 +207,7 @@ impl NodeViews for LiveClient {
                 as_seen_by: node.label.clone(),
             }));
         }
+
         members.sort_by(|one, other| (&one.id, &one.as_seen_by).cmp(&(&other.id, &other.as_seen_by)));
         Ok(MembersReport { members, leaders, seen_by: seen_by.map(str::to_owned), notes })
     }
@@ -200,14 +222,17 @@ impl NodeViews for LiveClient {
         let leader = newest.and_then(|view| view.leader.clone());
         let term = views.iter().map(|view| view.term).max().unwrap_or_default();
         let (agreeing, others): (Vec<_>, _) = views.into_iter().partition(|view| view.leader == leader);
+
         let members = self.all_pages("/members")?.into_iter().find_map(|(_, page)| page).unwrap_or_default();
         let voters = items(&members, "members").filter(|member| member["voter"] == true);
         let voters = voters.map(|voter| VoterReport { id: label(voter), state: member_state(voter) }).collect();
+
         let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no reachable node knows a leader".to_owned(),
             remedy: "restart nodes until a majority of the voters is up".to_owned(),
         });
-        let (epoch, known_to) = (self.routing.epoch, agreeing.into_iter().map(|view| view.node).collect());
+        let epoch = self.routing.epoch;
+        let known_to = agreeing.into_iter().map(|view| view.node).collect();
         Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })
     }
 
@@ -230,8 +255,9 @@ impl LiveClient {
     pub(super) fn stored_keys(&mut self) -> Result<StoredKeys, Error> {
         let merged = self.list(None)?;
         let copies =
-            merged.copies.iter().filter_map(|(it, count)| Some((self.routing.member(it)?.id, *count))).collect();
-        Ok(StoredKeys { copies, keys: merged.visible().iter().filter_map(|key| Key::new(key).ok()).collect() })
+            merged.copies.iter().filter_map(|(label, count)| Some((self.routing.member(label)?.id, *count))).collect();
+        let keys = merged.visible().iter().filter_map(|key| Key::new(key).ok()).collect();
+        Ok(StoredKeys { copies, keys })
     }
 
     /// Returns the report of a node from its page `/status`. Without the page it is down.
@@ -239,7 +265,8 @@ impl LiveClient {
         let Some(status) = status else { return self.bare_report(&node.label, "down") };
         let state =
             ["joining", "recovering", "read-only", "stopped"].into_iter().find(|state| status["state"] == *state);
-        let [log_bytes, tombstones] = ["log_bytes", "tombstones"].map(|name| number(status, name));
+        let log_bytes = number(status, "log_bytes");
+        let tombstones = number(status, "tombstones");
         NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state.unwrap_or("up")) }
     }
 
@@ -249,25 +276,29 @@ impl LiveClient {
 
     /// Returns the counters of each node that answers.
     fn counters(&mut self) -> Result<Vec<NodeCounters>, Error> {
-        let (was_silent, mut all) = (self.silent.clone(), Vec::new());
+        // A silent node is reported only once. The requests below add to `silent`, hence the copy.
+        let was_silent = self.silent.clone();
         let metrics = self.get_each(&self.routing.nodes(), "/metrics");
+
+        let mut all = Vec::new();
         for ((node, status), metrics) in self.all_pages("/status")?.into_iter().zip(metrics) {
             let (Some(status), Some(metrics)) = (status, metrics) else {
-                self.notes.extend((!was_silent.contains_key(&node.address)).then(|| format!("{node} does not answer")));
+                if !was_silent.contains_key(&node.address) {
+                    self.notes.push(format!("{node} does not answer"));
+                }
                 continue;
             };
-            let [cache_hits, cache_misses] = ["cache", "log"].map(|source| replica_reads(&metrics.body, source));
-            let [ok, failed, unknown] = ["ok", "failed", "indeterminate"].map(|it| number(&status["operations"], it));
-            let [hints, tombstones, log_bytes] = ["hints", "tombstones", "log_bytes"].map(|name| number(&status, name));
-            let operations = operations([ok, failed, unknown, number(&status, "in_flight")]);
+
+            let [ok, failed, indeterminate] =
+                ["ok", "failed", "indeterminate"].map(|name| number(&status["operations"], name));
             all.push(NodeCounters {
                 id: node.label,
-                operations,
-                cache_hits,
-                cache_misses,
-                hints,
-                tombstones,
-                log_bytes,
+                operations: operations([ok, failed, indeterminate, number(&status, "in_flight")]),
+                cache_hits: replica_reads(&metrics.body, "cache"),
+                cache_misses: replica_reads(&metrics.body, "log"),
+                hints: number(&status, "hints"),
+                tombstones: number(&status, "tombstones"),
+                log_bytes: number(&status, "log_bytes"),
             });
         }
         Ok(all)

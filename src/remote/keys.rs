@@ -10,12 +10,15 @@ use crate::types::{Key, NodeId, Time, Version};
 impl LiveClient {
     pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let (node, response, took) = self.send_for_key("GET", &Key::new(key)?, Vec::new(), options)?;
+        // A 404 with an error code is a failure. Without one it means that the key has no value.
         let is_absent = response.status == 404 && !response.has_code();
         if !response.is_success() && !is_absent {
             return Err(response.error());
         }
+
         let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
-        let (version, value) = (parse_version(response.header("etag")), (!is_absent).then(|| response.body.into()));
+        let version = parse_version(response.header("etag"));
+        let value = if is_absent { None } else { Some(response.body.into()) };
         Ok(ReadReport { key: key.to_vec(), version, value, replicas, acks, needed, took, ..ReadReport::default() })
     }
 
@@ -26,18 +29,23 @@ impl LiveClient {
         value: Option<&[u8]>,
         options: &RequestOptions,
     ) -> Result<WriteReport, Error> {
-        let (method, body) = value.map_or(("DELETE", Vec::new()), |value| ("PUT", value.to_vec()));
+        let (method, body) = match value {
+            Some(value) => ("PUT", value.to_vec()),
+            None => ("DELETE", Vec::new()),
+        };
         let (node, response, took) = self.send_for_key(method, &Key::new(key)?, body, options)?;
-        let version = parse_version(response.header("etag")).unwrap_or(Version::ZERO);
         if !response.is_success() {
             return Err(response.error());
         }
+
+        let version = parse_version(response.header("etag")).unwrap_or(Version::ZERO);
         let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.label, "down".into())).collect();
-        let (key, existed) = (key.to_vec(), value.is_some() || response.json()["existed"] != false);
+        // Only the response to a delete has this field.
+        let existed = value.is_some() || response.json()["existed"] != false;
         Ok(WriteReport {
-            key,
+            key: key.to_vec(),
             replicas,
             acks,
             unreachable,
@@ -58,18 +66,26 @@ impl LiveClient {
         body: Vec<u8>,
         options: &RequestOptions,
     ) -> Result<(NodeAddr, NodeResponse, Time), Error> {
-        let (levels, Time(timeout), is_write) = (self.config.levels, self.config.timeout, method != "GET");
+        let is_write = method != "GET";
+        let levels = self.config.levels;
+        let Time(timeout) = self.config.timeout;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read }).name();
         let ttl = options.ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
         let path = format!("/kv/{}?consistency={level}&timeout={timeout}us{ttl}", percent_encoded(key.bytes()));
-        let (request, started) = (NodeRequest { method, path, body }, self.http.now());
+        let request = NodeRequest { method, path, body };
+
+        let started = self.http.now();
+        // This is twice the wait for one node, so that a second node can be asked after a silent one.
         let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));
-        let (mut failures, mut newly_silent, mut is_unsure) = (Vec::new(), Vec::new(), false);
+        let mut failures = Vec::new();
+        let mut newly_silent = Vec::new();
+        let mut is_unsure = false;
         for node in self.route(key, options.via.as_deref())? {
             let left = deadline.since(self.http.now());
             if left == Time(0) || self.http.is_interrupted() {
                 break;
             }
+
             match self.http.send(&node, request.clone(), self.timeout_for(&node).min(left)) {
                 // The node is about to stop, or has yet to join. It has changed nothing, and another may do better.
                 Ok(response)
@@ -84,19 +100,26 @@ impl LiveClient {
                     return Ok((node, response, self.http.now().since(started)));
                 }
                 Err(failure) => {
-                    let why = if let NoResponse::OtherNode = failure { format!(" ({failure})") } else { String::new() };
-                    newly_silent
-                        .extend(self.observe(&node, Some(&failure)).then(|| format!("{node} does not answer{why}")));
+                    if self.observe(&node, Some(&failure)) {
+                        let why =
+                            if let NoResponse::OtherNode = failure { format!(" ({failure})") } else { String::new() };
+                        newly_silent.push(format!("{node} does not answer{why}"));
+                    }
                     is_unsure |= matches!(failure, NoResponse::Unsure(_) | NoResponse::Stopped);
                     failures.push(failure.describe(&node));
                 }
             }
         }
+
         let asked = if failures.is_empty() { "there is no node to ask".to_owned() } else { failures.join("; ") };
-        let remedy = match self.flags.is_static {
-            _ if is_write && is_unsure => return Err(Error::WriteUnanswered { asked }),
-            true => "start it again (keys on the other nodes are still available)",
-            false => "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up",
+        // A node may have stored the write, so the error must not say that nothing was changed.
+        if is_write && is_unsure {
+            return Err(Error::WriteUnanswered { asked });
+        }
+        let remedy = if self.flags.is_static {
+            "start it again (keys on the other nodes are still available)"
+        } else {
+            "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up"
         };
         Err(Error::NoNodeAnswered { asked, is_write, remedy: remedy.to_owned() })
     }
@@ -108,8 +131,11 @@ impl LiveClient {
         if self.flags.is_static {
             return Ok(owners);
         }
+
         let mut route = self.select(via)?;
-        route.sort_by_key(|node| (self.is_silent(node), owners.iter().position(|it| it == node).unwrap_or(usize::MAX)));
+        // Any node can coordinate, so the nodes that hold no replica are asked too, after the owners.
+        let rank = |node: &NodeAddr| owners.iter().position(|owner| owner == node).unwrap_or(usize::MAX);
+        route.sort_by_key(|node| (self.is_silent(node), rank(node)));
         Ok(route)
     }
 
@@ -120,10 +146,12 @@ impl LiveClient {
         node: &NodeAddr,
         response: &NodeResponse,
     ) -> (Vec<String>, Vec<String>, usize) {
-        let labels = |name| response.header(name).split(',').map(str::trim).filter(|label| !label.is_empty());
-        let [replicas, acks] = ["kvsim-replicas", "kvsim-acks"].map(|it| Vec::from_iter(labels(it).map(str::to_owned)));
+        let replicas = labels_in(response.header("kvsim-replicas"));
+        let acks = labels_in(response.header("kvsim-acks"));
         let needed = response.header("kvsim-needed").parse().unwrap_or_default();
+
         if !self.flags.is_static {
+            // The node and the client disagree on the replicas, so the client's ring may be old.
             if replicas != self.routing.locate(key).replicas {
                 self.refresh_at = Time(0);
             }
@@ -137,11 +165,18 @@ impl LiveClient {
     }
 }
 
+/// Returns the names in a header's comma-separated list.
+fn labels_in(header: &str) -> Vec<String> {
+    header.split(',').map(str::trim).filter(|label| !label.is_empty()).map(str::to_owned).collect()
+}
+
 /// Parses `time.coordinator.counter`, which may be in quotes as in an ETag.
 pub fn parse_version(text: &str) -> Option<Version> {
     let mut parts = text.trim_matches('"').splitn(3, '.');
-    let (time, coordinator) = (Time(parts.next()?.parse().ok()?), NodeId(parts.next()?.parse().ok()?));
-    Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
+    let time = Time(parts.next()?.parse().ok()?);
+    let coordinator = NodeId(parts.next()?.parse().ok()?);
+    let counter = parts.next()?.parse().ok()?;
+    Some(Version { time, coordinator, counter })
 }
 
 /// Encodes bytes for a path or a query.

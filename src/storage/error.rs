@@ -121,7 +121,8 @@ impl StorageError {
 
     /// Converts a failed write, sync, rename or removal.
     pub(crate) fn writing(file: &str, error: &io::Error) -> Self {
-        let (file, why) = (file.to_owned(), error.to_string());
+        let file = file.to_owned();
+        let why = error.to_string();
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::DiskFull { file },
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Self::Permission { path: file, why },
@@ -180,17 +181,17 @@ impl StorageError {
             }
             Self::OtherNode { file, found, expected } => error(format!(
                 "{file} is the log of another node or of another cluster (uid {found:016x}, expected \
-                     {expected:016x})"
+                 {expected:016x})"
             ))
             .hint("move it out of the data directory, and put back the file that belongs there"),
             Self::FromCopy { label } => error(format!(
                 "the log of {label} has more records than when the data directory was closed, so it comes \
-                     from a copy or from another cluster"
+                 from a copy or from another cluster"
             ))
             .unchanged()
             .hint(format!(
                 "move {label} out of the data directory, then put back the original, or rebuild the node with \
-                     --recover prefix"
+                 --recover prefix"
             )),
             Self::OtherClock { directory, found, asked } => {
                 error(format!("{directory} was created for {found} time, not {asked} time"))
@@ -203,11 +204,11 @@ impl StorageError {
                     .unchanged()
                     .hint("use --recover prefix to keep the intact part and restore the rest from the other replicas")
             }
-            Self::InUse { directory, pid } => error(format!(
-                "{directory} is in use by another kvsim{}",
-                pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
-            ))
-            .hint("stop that process, or choose another --data-dir"),
+            Self::InUse { directory, pid } => {
+                let process = pid.map_or(String::new(), |pid| format!(" (pid {pid})"));
+                error(format!("{directory} is in use by another kvsim{process}"))
+                    .hint("stop that process, or choose another --data-dir")
+            }
             Self::DiskFull { file } => {
                 error(format!("the disk is full ({file}): the write is not acknowledged and the node is read-only"))
                     .hint("free some space, then restart the node")

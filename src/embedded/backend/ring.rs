@@ -12,11 +12,19 @@ use crate::types::{Key, NodeId, check_label};
 impl StoreBackend {
     pub(super) fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<AdminResult, Error> {
         let topology = self.store.topology();
-        via.map(|via| self.find(&topology, via)).transpose()?;
-        let mut tracker = self.tracker(&topology, &self.addition(&topology, &label, weight)?);
+        // `via` must name a node, but makes no difference: all nodes are in this process.
+        if let Some(via) = via {
+            self.find(&topology, via)?;
+        }
+        let change = self.addition(&topology, &label, weight)?;
+        let mut tracker = self.tracker(&topology, &change);
+
+        // The report gets only the notes that this join adds.
         let earlier_notes = self.store.recovery_notes().len();
-        let moved = self.store.join(&label, weight, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
+        let moved =
+            self.store.join(&label, weight, &mut |to, request| tracker.on_request(to, request, self.store.now()))?;
         let moved = moved.ok_or(Error::NodeExists { label })?;
+
         let mut report = self.report(&topology, &tracker, &moved);
         report.notes.extend(self.store.recovery_notes().into_iter().skip(earlier_notes));
         Ok(AdminResult::Added(report))
@@ -27,7 +35,7 @@ impl StoreBackend {
         let change = self.removal(&topology, labels)?;
         let mut tracker = self.tracker(&topology, &change);
         let label = labels.first().ok_or(Error::NoNodes)?;
-        let moved = self.store.leave(label, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
+        let moved = self.store.leave(label, &mut |to, request| tracker.on_request(to, request, self.store.now()))?;
         Ok(AdminResult::Removed(self.report(&topology, &tracker, &moved)))
     }
 
@@ -43,6 +51,7 @@ impl StoreBackend {
         if let Some(percent) = self.store.ring_change() {
             return Err(Error::ChangeInProgress { percent });
         }
+
         let value_of = |node: NodeId, key: &Key| {
             let Some(replica) = self.store.replica(node) else { return Ok(None) };
             Ok(replica.store().peek(key)?.and_then(|entry| entry.value))
@@ -84,6 +93,7 @@ impl StoreBackend {
     }
 
     fn find(&self, topology: &Topology, label: &str) -> Result<NodeId, Error> {
+        // `Topology::find` ignores case, but the name must match exactly.
         let member = topology.find(label).filter(|member| *member.label == *label);
         let unknown = || Error::UnknownNode { label: label.to_owned(), known: self.store.servers() };
         member.map(|member| member.id).ok_or_else(unknown)

@@ -22,7 +22,10 @@ pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Http
     if *method == Method::CONNECT {
         return Err(HttpError::malformed("this server is not a proxy"));
     }
-    uri.authority().map_or(Ok(()), |authority| head::check_host(authority.as_str()))?;
+    if let Some(authority) = uri.authority() {
+        head::check_host(authority.as_str())?;
+    }
+
     // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
     let is_link = *method == Method::GET
         && uri.path() == "/"
@@ -40,7 +43,7 @@ fn is_own_origin(headers: &HeaderMap) -> bool {
     names_own && headers.get_all("sec-fetch-site").iter().all(|site| site == "same-origin" || site == "none")
 }
 
-/// Decodes `%XX` escapes. Unlike the crate, it rejects a `%` that begins none.
+/// Decodes `%XX` escapes. Unlike `percent_encoding`, it rejects a `%` that begins no escape.
 pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
@@ -92,21 +95,26 @@ impl Parameters {
     }
 
     fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
+        // Only `after` may hold any bytes. For the others, invalid UTF-8 becomes the empty text, which none accepts.
         let text = str::from_utf8(value).unwrap_or_default();
-        let not = |expected: &str| {
+        let invalid = |expected: &str| {
             let what = format!("{name}: '{}' is not {expected}", escape::abbreviated(value));
             HttpError::bad_request(&what, "choose another value")
         };
+
         let duration = units::duration(text).filter(|time| *time > Time(0));
         let timeout = duration.filter(|time| *time <= MAX_TIMEOUT);
         let limit = text.parse().ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
         match name {
-            "consistency" => self.options.level = Some(grammar::level(text).ok_or_else(|| not(ArgKind::Level.name()))?),
-            "timeout" => self.timeout = Some(timeout.ok_or_else(|| not(TIMEOUTS))?),
-            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| not(ArgKind::Lifetime.name()))?),
+            "consistency" => {
+                self.options.level = Some(grammar::level(text).ok_or_else(|| invalid(ArgKind::Level.name()))?);
+            }
+            "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
+            "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?),
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
-            "limit" => self.limit = Some(limit.ok_or_else(|| not("a number from 1 to 10000"))?),
-            _ => self.force = text.parse().map_err(|_| not("true or false"))?,
+            "limit" => self.limit = Some(limit.ok_or_else(|| invalid("a number from 1 to 10000"))?),
+            // `parse` has rejected unknown names, so only `force` is left.
+            _ => self.force = text.parse().map_err(|_| invalid("true or false"))?,
         }
         Ok(())
     }
@@ -151,11 +159,13 @@ pub async fn limited_body(
     if announced > max {
         return Err(too_large(announced));
     }
+
     let reading = async {
         let mut bytes = Vec::new();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(broken)?;
             let Ok(data) = frame.into_data() else { continue };
+            // A chunked body announces no length, so the limit is checked again as the bytes arrive.
             if data.len() > max - bytes.len() {
                 return Err(too_large(bytes.len() + data.len()));
             }
@@ -163,6 +173,7 @@ pub async fn limited_body(
         }
         Ok(bytes)
     };
+
     let late = |_| HttpError::hostile(HostileKind::SlowBody, "timed out reading the request body");
     tokio::time::timeout(within, reading).await.map_err(late)?
 }

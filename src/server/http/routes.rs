@@ -76,11 +76,13 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     let key = request::key(&uri)?;
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
     let read = app.service.request(request, query.timeout).await?.into_read();
+
     let quorum = quorum_headers(&read.replicas, &read.acks, read.needed);
     let Some((value, version)) = read.value.zip(read.version) else {
         let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
         return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, Diagnostic::new(None, what))).into_response());
     };
+
     let etag = etag(version);
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
@@ -95,6 +97,7 @@ async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response
     let max = app.limits.max_value;
     let too_large = |len| Error::Limit(LimitError::Value { len, max }).into();
     let value = request::limited_body(body, max, app.limits.body, too_large).await?;
+
     let request = KeyRequest { key, action: KeyAction::Put(Value::from(value)), options: query.options };
     let written = app.service.request(request, query.timeout).await?.into_written();
     Ok(acknowledged(json!({}), &written))
@@ -121,8 +124,9 @@ async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
 async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
-    let labels =
-        part.strip_suffix("/remove").unwrap_or(part).split(',').map(request::label).collect::<Result<_, _>>()?;
+    let names = part.strip_suffix("/remove").unwrap_or(part);
+    // The names are split before they are decoded, so that an encoded comma separates nothing.
+    let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
     Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }).await?))
 }
 
@@ -131,10 +135,11 @@ async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
     Parameters::parse(&uri, &[])?;
     let report = app.service.change(AdminChange::Repair).await?;
     let left_out: Vec<&str> =
-        report["left_out"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
+        report["left_out"].as_array().into_iter().flatten().filter_map(|node| node.as_str()).collect();
     if left_out.is_empty() {
         return Ok(json(report));
     }
+
     let message = format!(
         "the repair skipped {} (not answering, or unable to write); bring all nodes back, then repair again",
         left_out.join(" ")
@@ -151,10 +156,13 @@ async fn clear<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError>
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["after", "limit"])?;
     let (listed, more) = app.service.keys(query.after, query.limit.unwrap_or(DEFAULT_LIMIT)).await?;
-    let last = listed.last().filter(|_| more);
-    let next = last.map_or_else(|| json!({ "next": null }), |last| json::bytes("next", last.key.bytes()));
-    let page =
-        json::merge([serde_json::Value::from_iter([("keys", listed.iter().map(key_json).collect::<Vec<_>>())]), next]);
+
+    let next = match listed.last() {
+        Some(last) if more => json::bytes("next", last.key.bytes()),
+        _ => json!({ "next": null }),
+    };
+    let entries: Vec<_> = listed.iter().map(key_json).collect();
+    let page = json::merge([serde_json::Value::from_iter([("keys", entries)]), next]);
     Ok(([(CONTENT_TYPE, JSON)], json::line(&page)).into_response())
 }
 
@@ -186,6 +194,7 @@ async fn frames<N: PeerService>(app: App<N>, uri: Uri, headers: HeaderMap, body:
     if Identity::from_headers(&headers).is_none() {
         return Err(HttpError::bad_request("the kvsim-cluster header is missing", "set it to the cluster ID"));
     }
+
     let frames = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
     if app.service.receive_frames(frames).await {
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -211,7 +220,10 @@ async fn not_found() -> impl IntoResponse {
 
 /// Returns the pattern of the route that has answered, for the counters. Asking the router would cost a layer for each request.
 pub(super) fn pattern<'a>(path: &'a str, response: &Response) -> Option<&'a str> {
-    response.extensions().get::<Unrouted>().is_none().then(|| match path.strip_prefix("/members/") {
+    if response.extensions().get::<Unrouted>().is_some() {
+        return None;
+    }
+    Some(match path.strip_prefix("/members/") {
         Some(rest) if rest.contains('/') => "/members/{label}/remove",
         Some(_) => "/members/{label}",
         None if path.starts_with("/kv/") && path != "/kv/" => "/kv/{*key}",

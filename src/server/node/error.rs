@@ -58,12 +58,11 @@ impl NodeError {
             }
             Self::Refused(diagnostic) => diagnostic.clone(),
             Self::NameTaken { label, address } => {
-                Diagnostic::new(ErrorCode::NodeExists, format!("the cluster already has a node '{label}'")).hint(
-                    format!(
-                        "choose another name with --id, or, if that node has lost its files, rebuild it with \
+                let message = format!("the cluster already has a node '{label}'");
+                Diagnostic::new(ErrorCode::NodeExists, message).hint(format!(
+                    "choose another name with --id, or, if that node has lost its files, rebuild it with \
                      --recover prefix --join {address}"
-                    ),
-                )
+                ))
             }
             Self::HasLeft { label, directory } => {
                 Diagnostic::new(ErrorCode::NodeLeft, format!("'{label}' has left its cluster"))

@@ -37,6 +37,7 @@ impl NodeHandle {
         task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
     ) -> Result<T, Error> {
         let (reply, answer) = oneshot::channel();
+        // `send` would block a thread of the HTTP server while the queue is full.
         self.inputs.try_send(NodeInput::Run(Box::new(|node| task(node, reply)))).map_err(|_| OVERLOADED)?;
         answer.await.map_err(|_| OVERLOADED)
     }
@@ -47,15 +48,20 @@ impl NodeHandle {
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
     async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
-        let (request, failed) = (rpc.request.clone(), |why: &str| no_leader(why, TRY_AGAIN));
+        let failed = |why: &str| no_leader(why, TRY_AGAIN);
+        let request = rpc.request.clone();
         let leader = match self.run(|node, reply| node.on_rpc(request, reply)).await?? {
             RpcReply::Done(json) => return Ok(sorted(json)),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
+            // Two nodes that take each other for the leader would otherwise forward it for ever.
             RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
         };
-        let (identity, address) = (Identity { node: Some(leader.node), ..self.identity }, leader.address.clone());
+
+        let identity = Identity { node: Some(leader.node), ..self.identity };
+        let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
-        forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?.map_err(|error| match error {
+        let answer = forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?;
+        answer.map_err(|error| match error {
             RpcError::Refused(diagnostic) => Error::Relayed(diagnostic),
             error => failed(&format!("{} does not answer: {error}", leader.address)),
         })
@@ -67,9 +73,11 @@ impl Service for NodeHandle {
         let is_read = matches!(request.action, KeyAction::Get);
         let value_bytes = if let KeyAction::Put(value) = &request.action { value.len() } else { 0 };
         let permit = self.budget.reserve(request.key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
+
         let (reply, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, timeout, reply };
         self.inputs.try_send(NodeInput::Request(queued, permit)).map_err(|_| OVERLOADED)?;
+
         match outcome.await {
             Ok(result) => result,
             // Only a node that has crashed does not answer. Then the outcome is unknown.
@@ -91,12 +99,18 @@ impl Service for NodeHandle {
     }
 
     async fn health(&self) -> Result<(), Error> {
-        self.inspect(|it| it.node.outage()).await?.map_or(Ok(()), |outage| Err(outage.into()))
+        match self.inspect(|event_loop| event_loop.node.outage()).await? {
+            Some(outage) => Err(outage.into()),
+            None => Ok(()),
+        }
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
         let all = [TokenRange::ALL];
-        self.inspect(move |it| it.node.replica().store().list(&all, after.as_ref(), limit, it.now().wall)).await
+        let list = move |event_loop: &NodeLoop| {
+            event_loop.node.replica().store().list(&all, after.as_ref(), limit, event_loop.now().wall)
+        };
+        self.inspect(list).await
     }
 
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {

@@ -89,7 +89,7 @@ impl JobKind {
         old.iter().map(|watch| &watch.key).chain(new).cloned()
     }
 
-    /// Returns about the memory that the job holds, in bytes.
+    /// Returns the approximate memory that the job holds, in bytes.
     pub fn size(&self) -> usize {
         let keys = self.watched_keys().map(|key| key.bytes().len() + ARG_OVERHEAD);
         self.calls().map(RedisCall::size).chain(keys).sum()
@@ -114,13 +114,17 @@ pub struct RedisCall {
 impl RedisCall {
     /// Returns a call on database 0.
     pub fn new(command: &'static RedisCommand, args: Vec<Bytes>) -> RedisCall {
-        let store = if let Handler::Store(parse) = command.handler { Some(parse(&args)) } else { None };
-        RedisCall { command, args, store: store.map(|parsed| parsed.unwrap_or_else(StoreCall::Invalid)), database: 0 }
+        let store = match command.handler {
+            Handler::Store(parse) => Some(parse(&args).unwrap_or_else(StoreCall::Invalid)),
+            _ => None,
+        };
+        RedisCall { command, args, store, database: 0 }
     }
 
     /// Returns a call that deletes these stored keys.
     pub fn delete_all(keys: impl Iterator<Item = Key>) -> RedisCall {
         let keys = keys.map(|key| Bytes::copy_from_slice(key.bytes()));
+        // The empty argument stands for the command's name.
         RedisCall::new(&DELETE_ALL, [Bytes::new()].into_iter().chain(keys).collect())
     }
 
@@ -139,7 +143,7 @@ impl RedisCall {
         self.command.key_indexes(self.args.len()).filter_map(|index| Key::new(&self.args[index]).ok())
     }
 
-    /// Returns about the memory that the call holds, in bytes.
+    /// Returns the approximate memory that the call holds, in bytes.
     pub fn size(&self) -> usize {
         args_size(&self.args)
     }
@@ -150,7 +154,7 @@ impl RedisCall {
     }
 }
 
-/// Returns about the memory that these arguments hold, in bytes.
+/// Returns the approximate memory that these arguments hold, in bytes.
 pub fn args_size(args: &[Bytes]) -> usize {
     args.iter().map(|arg| arg.len() + ARG_OVERHEAD).sum()
 }
@@ -197,9 +201,11 @@ pub fn is_only_database(database: u8, stored: &KeyCounts, copies: u8, down: usiz
 pub fn count_keys(first: ListedKeys, stored: &KeyCounts, copies: u8, nodes: usize, up: usize) -> KeyCounts {
     let (listed, has_more) = first;
     if has_more {
+        // The nodes that are up hold about `up / nodes` of all copies. A key has at most one copy per node.
         let copies = usize::from(copies).min(nodes) * up;
         return stored.map(|stored| (stored * nodes as u64).div_ceil(copies.max(1) as u64));
     }
+
     let mut counts = KeyCounts::default();
     for KeyListing { key, expires, .. } in listed.iter().filter(|listed| listed.visible) {
         let count = counts.of_mut(key);

@@ -68,14 +68,21 @@ impl FastEngine {
         if jobs.is_empty() {
             return;
         }
+
         let now = self.store.now();
         let keys = self.batch.begin(jobs, now, unix_time(now, wall_clock()));
+        // `access` is held from the first read to the last write, so that no single request comes between them.
         let access = self.store.batch();
         for keys in keys.chunks(KEYS_PER_FETCH) {
             self.readers.read(&access, keys.to_vec(), |key, fetched| self.batch.keys.load(key, fetched));
         }
+
         let writes = self.batch.run().iter();
-        let writes = writes.map(|it| BatchWrite { key: it.key.clone(), value: it.value.clone(), expires: it.expires });
+        let writes = writes.map(|write| BatchWrite {
+            key: write.key.clone(),
+            value: write.value.clone(),
+            expires: write.expires,
+        });
         // Persist before replying: `write` returns after the commits.
         let results = if writes.len() > 0 { access.write(writes) } else { Vec::new() };
         drop(access);
@@ -91,8 +98,10 @@ impl FastEngine {
 
     /// Runs a transaction that has a command on the whole store, one step after the other.
     fn run_steps(&mut self, watched: Vec<KeyWatch>, steps: Vec<TxStep>) -> Resp {
+        // A transaction without steps only checks the watched keys. Any reply but an array ends it.
         let checked = self.run_on_keys(JobKind::Transaction { watched, steps: Vec::new() });
         let Resp::Array(_) = checked else { return checked };
+
         let replies = steps.into_iter().map(|step| match step {
             TxStep::Ready(reply) => reply,
             TxStep::Call(call) => self.run_call(call),
@@ -107,30 +116,39 @@ impl FastEngine {
         match call.store.take() {
             None => self.run_on_keys(JobKind::One(call)),
             Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
+            // A clear would empty the other databases too, so this one's keys are deleted by name.
             Some(StoreCall::FlushDatabase) if !is_only_database(call.database) => {
                 let delete = RedisCall::delete_all(keyspace::all_keys(&pager, call.database));
                 self.run_on_keys(JobKind::One(delete))
             }
-            Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
-                self.store.try_clear_data().map_or_else(|error| Resp::Error(error.to_string()), |()| OK)
-            }
+            Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => match self.store.try_clear_data() {
+                Ok(()) => OK,
+                Err(error) => Resp::Error(error.to_string()),
+            },
             Some(StoreCall::Prompt(line)) => run_line(self.backend.clone(), &line),
             Some(StoreCall::Invalid(error)) => Resp::Error(error),
         }
     }
 
-    /// Starts a thread for a `KVSIM` line. Returns false if there are too many.
+    /// Starts a thread for a `KVSIM` line. Returns false if too many run, or if the system refuses the thread.
     fn spawn_line(&mut self, reply_to: ReplyTo, line: Bytes) -> bool {
-        let (backend, replies, wake) = (self.backend.clone(), self.line_replies.0.clone(), Arc::clone(&self.wake));
+        if self.running_lines >= MAX_LINES {
+            return false;
+        }
+
+        let backend = self.backend.clone();
+        let replies = self.line_replies.0.clone();
+        let wake = Arc::clone(&self.wake);
         let run = move || {
             // This fails only if the server has ended.
             _ = replies.send((reply_to, run_line(backend, &line)));
             wake();
         };
-        let thread = thread::Builder::new().name("operator".to_owned());
-        let is_started = self.running_lines < MAX_LINES && thread.spawn(run).is_ok();
-        self.running_lines += usize::from(is_started);
-        is_started
+        if thread::Builder::new().name("operator".to_owned()).spawn(run).is_err() {
+            return false;
+        }
+        self.running_lines += 1;
+        true
     }
 
     /// Answers HTTP calls. Their reads and writes are batched like those of commands.
@@ -164,14 +182,19 @@ impl FastEngine {
                 }
             }
         }
+
         let access = self.store.batch();
         for (result, reply) in access.read_with_acks(&keys).into_iter().zip(read_replies) {
             _ = reply.send(result.map(OpReport::Read));
         }
-        let deletes: Vec<Key> = writes.iter().filter(|it| it.value.is_none()).map(|it| it.key.clone()).collect();
-        let found = access.read_with_acks(&deletes).into_iter().zip(deletes);
-        let found: BTreeSet<Key> = found.filter_map(|(read, key)| read.ok()?.value.map(|_| key)).collect();
+
+        // The reply to a delete says whether the key existed, so these keys are read first.
+        let deletes: Vec<Key> =
+            writes.iter().filter(|write| write.value.is_none()).map(|write| write.key.clone()).collect();
+        let reads = access.read_with_acks(&deletes).into_iter().zip(deletes);
+        let found: BTreeSet<Key> = reads.filter_map(|(read, key)| read.ok()?.value.map(|_| key)).collect();
         let existed: Vec<bool> = writes.iter().map(|write| found.contains(&write.key)).collect();
+
         // Deleting a key that is absent is no change. Any other delete changes the version.
         self.watched_keys.note_writes(writes.iter().filter(|write| write.value.is_some()).map(|write| &write.key));
         // Persist before replying: `write_with_acks` returns after the commits.
@@ -190,15 +213,19 @@ impl RedisEngine for FastEngine {
         if !calls.is_empty() {
             self.answer_http(calls);
         }
+
         let ends_batch = |kind: &JobKind| matches!(kind, JobKind::Watch { .. }) || kind.has_store_call();
         if !jobs.iter().any(|job| ends_batch(&job.kind)) {
-            return self.run_batch(jobs, reply);
+            self.run_batch(jobs, reply);
+            return;
         }
+
         let mut batch = Vec::new();
         for Job { reply_to, kind } in jobs {
             if ends_batch(&kind) {
                 self.run_batch(take(&mut batch), reply);
             }
+            // `WATCH` ends a batch too, but it can be the first job of the next one.
             let is_alone = kind.has_store_call();
             match kind {
                 JobKind::One(RedisCall { store: Some(StoreCall::Prompt(line)), .. }) => {
@@ -215,17 +242,27 @@ impl RedisEngine for FastEngine {
     }
 
     fn stats(&self) -> EngineStats {
-        let (sizes, first) = (self.store.sizes(), self.store.list(None, MAX_COUNTED));
-        let (nodes, nodes_up, copies) = (sizes.nodes, sizes.up, sizes.copies);
-        let (log_bytes, is_on_disk) = (sizes.log_bytes, sizes.is_on_disk);
-        let failure = sizes.failure.as_ref().map(Error::diagnostic);
-        let databases = engine::count_keys(first, &sizes.served, copies, nodes, nodes_up);
-        EngineStats { mode: "fast", nodes, nodes_up, failure, copies, databases, log_bytes, is_on_disk, lag: Time(0) }
+        let sizes = self.store.sizes();
+        let first = self.store.list(None, MAX_COUNTED);
+        EngineStats {
+            mode: "fast",
+            nodes: sizes.nodes,
+            nodes_up: sizes.up,
+            failure: sizes.failure.as_ref().map(Error::diagnostic),
+            copies: sizes.copies,
+            databases: engine::count_keys(first, &sizes.served, sizes.copies, sizes.nodes, sizes.up),
+            log_bytes: sizes.log_bytes,
+            is_on_disk: sizes.is_on_disk,
+            lag: Time(0),
+        }
     }
 
     fn shut_down(self: Box<Self>) -> Result<Option<usize>, Error> {
-        let synced = self.store.sizes().is_on_disk.then(|| self.store.sync()).transpose()?;
-        Ok(synced.map(|()| self.store.server_count()))
+        if !self.store.sizes().is_on_disk {
+            return Ok(None);
+        }
+        self.store.sync()?;
+        Ok(Some(self.store.server_count()))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Serves the same cluster over HTTP: the routes of [`serve::http`](crate::server::http), without `/peer`.
+//! Serves the same cluster over HTTP: the routes of [`server::http`](crate::server::http), without `/peer`.
 //!
 //! Requests go through the event loop like Redis commands, so a write that one protocol has acknowledged is visible to both.
 //!
@@ -40,7 +40,8 @@ impl LoopHandle {
         let statement = statement.map_err(relayed)?;
         let name = statement.spec.name;
         let response = self.call(|reply| HttpCall::Execute { statement, reply }, unknown_outcome).await?;
-        Ok(serde_json::from_slice(&json::render(name, &response.map_err(relayed)?)).unwrap_or_default())
+        let rendered = json::render(name, &response.map_err(relayed)?);
+        Ok(serde_json::from_slice(&rendered).unwrap_or_default())
     }
 }
 
@@ -50,6 +51,8 @@ impl Service for LoopHandle {
             let error = Diagnostic::new(ErrorCode::Usage, "consistency and timeout cannot be set per request");
             return Err(Error::Relayed(error.hint("omit them, or start the server with --consistency")));
         }
+
+        // If the loop ends meanwhile, a read has simply failed, but a write may have been stored.
         let lost = if matches!(request.action, KeyAction::Get) { || ENDED } else { unknown_outcome };
         self.call(|reply| HttpCall::Request { request, reply }, lost).await?
     }
@@ -107,6 +110,7 @@ impl Service for LoopHandle {
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {
         match change {
             AdminChange::Remove { labels, force } => {
+                // The names come from the URL. Unquoted, they could add flags or statements to the line.
                 let labels: Vec<_> = labels.iter().map(|label| escape::word(label.as_bytes())).collect();
                 let force = if force { " --force" } else { "" };
                 self.execute(&format!("removenode {}{force}", labels.join(" "))).await

@@ -76,9 +76,12 @@ impl WaitLists {
 
     /// Notes that a task has got one thing that it waits for, and makes it ready if that was the last.
     fn count_down(&mut self, task: u64) {
-        match self.missing.get_mut(&task) {
-            Some(missing @ 2..) => *missing -= 1,
-            _ => self.ready.extend(self.missing.remove(&task).map(|_| task)),
+        let Some(missing) = self.missing.get_mut(&task) else { return };
+        if *missing > 1 {
+            *missing -= 1;
+        } else {
+            self.missing.remove(&task);
+            self.ready.push_back(task);
         }
     }
 }
@@ -116,8 +119,12 @@ impl TaskContext {
 
     /// Waits until `count` locks or results have been given to the task.
     async fn wait_for(&self, count: usize) {
-        self.reactor().waits.missing.extend((count > 0).then_some((self.id, count)));
+        // An entry of zero would block the task for ever: nothing would count it down.
+        if count > 0 {
+            self.reactor().waits.missing.insert(self.id, count);
+        }
         let is_blocked = || self.reactor().waits.missing.contains_key(&self.id);
+        // No waker is needed: `count_down` puts the task on the ready list.
         poll_fn(|_| if is_blocked() { Poll::Pending } else { Poll::Ready(()) }).await;
     }
 
@@ -139,7 +146,9 @@ pub struct LockGuard<'a> {
 impl Drop for LockGuard<'_> {
     fn drop(&mut self) {
         let waits = &mut self.context.reactor().waits;
-        waits.locks.release(&self.requests).into_iter().for_each(|task| waits.count_down(task));
+        for task in waits.locks.release(&self.requests) {
+            waits.count_down(task);
+        }
     }
 }
 

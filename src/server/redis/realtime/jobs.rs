@@ -31,6 +31,7 @@ pub async fn run(context: &TaskContext, kind: JobKind) -> Resp {
     match kind {
         JobKind::One(call) => run_call(context, call, false).await,
         JobKind::Transaction { watched, steps } if has_store_call => {
+            // A transaction without steps only checks the watched keys. Any reply but an array ends it.
             let checked = run_on_keys(context, JobKind::Transaction { watched, steps: Vec::new() }).await;
             let Resp::Array(mut replies) = checked else { return checked };
             for step in steps {
@@ -47,12 +48,14 @@ pub async fn run(context: &TaskContext, kind: JobKind) -> Resp {
 
 /// Runs a job on keys as a batch of its own.
 async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
+    // The block ends the borrow of the reactor, which must not be held across an `await`.
     let (mut batch, keys) = {
         let Reactor { cluster, unix, max_value, watched_keys, .. } = &*context.reactor();
         let mut batch = JobBatch::new(*max_value, watched_keys.clone());
         let keys = batch.begin(vec![Job { reply_to: ReplyTo::default(), kind }], cluster.now(), *unix);
         (batch, keys)
     };
+
     let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
     for keys in keys.chunks(KEYS_PER_FETCH) {
         let reads = keys.iter().map(|key| (key.clone(), ClientOp::Get)).collect();
@@ -60,13 +63,16 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
             batch.keys.load(key, result.map(OpReport::into_read).map(entry));
         }
     }
+
     // A transaction may write a key more than once. Its writes start in order, so the last one wins.
     let writes = batch.run().iter().map(|write| {
         // A tombstone has no expiry.
         let expires = write.value.as_ref().and(write.expires);
         (write.key.clone(), ClientOp::Put { value: write.value.clone(), expires })
     });
-    let (results, mut result) = (context.perform(writes.collect()).await, Resp::Nil);
+    let results = context.perform(writes.collect()).await;
+
+    let mut result = Resp::Nil;
     batch.finish(results, &mut |_, reply| result = reply);
     result
 }
@@ -77,8 +83,10 @@ async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bo
     match call.store.take() {
         None => run_on_keys(context, JobKind::One(call)).await,
         Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
+        // A clear would empty the other databases too, so this one's keys are deleted by name.
         Some(StoreCall::FlushDatabase) if !is_only_database(&context.reactor().cluster, call.database) => {
-            run_on_keys(context, JobKind::One(RedisCall::delete_all(keyspace::all_keys(&pager, call.database)))).await
+            let delete = RedisCall::delete_all(keyspace::all_keys(&pager, call.database));
+            run_on_keys(context, JobKind::One(delete)).await
         }
         Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
             clear(context).await.unwrap_or_else(|error| Resp::Error(error.to_string()))
@@ -97,7 +105,8 @@ async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bo
 
 async fn clear(context: &TaskContext) -> Result<Resp, Error> {
     let mut job = context.reactor().cluster.start_admin(AdminCommand::ClearData)?;
-    context.until(|reactor| reactor.cluster.poll_admin(&mut job)).await.map(|_| OK)
+    context.until(|reactor| reactor.cluster.poll_admin(&mut job)).await?;
+    Ok(OK)
 }
 
 /// Locks the keys of a statement, unless its transaction holds the store, and executes it. Returns `None` if the client has
@@ -107,9 +116,19 @@ async fn run_statement(
     statement: Result<ParsedCommand, CommandError>,
     in_transaction: bool,
 ) -> Option<StatementResult> {
-    let locks = statement.as_ref().ok().filter(|_| !in_transaction).map(|parsed| statement_locks(&parsed.command));
-    let _locked = context.lock(locks.unwrap_or_default()).await;
-    if context.is_cancelled() { None } else { Some(async { execute(context, statement?, in_transaction).await }.await) }
+    let locks = match &statement {
+        Ok(parsed) if !in_transaction => statement_locks(&parsed.command),
+        _ => Vec::new(),
+    };
+    let _locked = context.lock(locks).await;
+    if context.is_cancelled() {
+        return None;
+    }
+
+    match statement {
+        Ok(parsed) => Some(execute(context, parsed, in_transaction).await),
+        Err(error) => Some(Err(error)),
+    }
 }
 
 async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction: bool) -> StatementResult {
@@ -118,14 +137,15 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
     if let Some(instead) = alternative(&command) {
         return unavailable("a cluster in real time", instead);
     }
+
     if let Command::Clients(options) = command {
         if in_transaction {
             let instead = "all other clients would wait for it: run it before MULTI or after EXEC";
             return unavailable("a transaction", instead);
         }
-        let report = context.reactor().cluster.start_own_clients(options)?;
+        let receiver = context.reactor().cluster.start_own_clients(options)?;
         let report = context.until(|Reactor { cluster, waits, .. }| {
-            let report = report.try_recv().ok();
+            let report = receiver.try_recv().ok();
             // Once these clients have ended, those that run are another job's.
             if report.is_none() && waits.cancelled.contains(&context.id) {
                 cluster.stop_clients();
@@ -134,8 +154,11 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
         });
         return Ok(Response::ClientsEnded(report.await));
     }
-    for (key, _) in statement_keys(&command).filter(|(_, is_put)| *is_put) {
-        context.reactor().watched_keys.note_writes(&Key::new(key));
+
+    for (key, is_put) in statement_keys(&command) {
+        if is_put && let Ok(key) = Key::new(key) {
+            context.reactor().watched_keys.note_writes([&key]);
+        }
     }
     let mut execution = Execution::new(command);
     context.until(|reactor| execution.poll(&mut reactor.cluster)).await
@@ -152,7 +175,8 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
                 context.reactor().watched_keys.note_writes([&key]);
             }
             let expires = options.ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
-            _ = reply.send(context.perform(vec![(key, action.into_op(expires))]).await.remove(0));
+            let mut results = context.perform(vec![(key, action.into_op(expires))]).await;
+            _ = reply.send(results.remove(0));
         }
         HttpCall::List { after, limit, reply } => {
             let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
@@ -176,6 +200,7 @@ fn job_locks(kind: &JobKind) -> Vec<LockRequest> {
         _ => {
             let used = kind.calls().flat_map(RedisCall::keys).chain(kind.watched_keys());
             let written = kind.calls().filter(|call| call.command.is_write()).flat_map(RedisCall::keys);
+            // The written keys come last, so that their exclusive mode replaces the shared one.
             key_locks(used.map(|key| (key, LockMode::Shared)).chain(written.map(|key| (key, LockMode::Exclusive))))
         }
     }
@@ -192,10 +217,15 @@ fn statement_locks(command: &Command) -> Vec<LockRequest> {
 fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest> {
     let mut modes = BTreeMap::new();
     modes.extend(keys);
+    if modes.is_empty() {
+        return Vec::new();
+    }
+
     let written = modes.values().filter(|mode| **mode == LockMode::Exclusive).count();
-    let store =
-        (!modes.is_empty()).then_some((None, if written > 1 { LockMode::MultiWrite } else { LockMode::Shared }));
-    store.into_iter().chain(modes.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
+    // A scan must not see half of a write to several keys.
+    let store_mode = if written > 1 { LockMode::MultiWrite } else { LockMode::Shared };
+    let on_keys = modes.into_iter().map(|(key, mode)| (Some(key), mode));
+    std::iter::once((None, store_mode)).chain(on_keys).collect()
 }
 
 /// Returns the keys of a statement, each with true if the statement puts it.
