@@ -6,7 +6,7 @@
 //! of scheduling if the times are equal. Virtual time moves only inside the methods of [`Cluster`].
 //!
 //! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
-//! Messages travel through the [`Network`], and a commit takes as long as the disk needs. No decision of the protocol
+//! Messages travel through the network, and a commit takes as long as the disk needs. No decision of the protocol
 //! belongs here. This module delivers the nodes' outputs and injects faults. `check/` has the checkers, and `record/`
 //! the trace, the metrics and the recording.
 //!

@@ -141,7 +141,7 @@ pub struct NodeConfig {
     pub rng: Rng,
 }
 
-/// One node. See the [module's page](self).
+/// One node. The docs of this module explain its rules.
 #[derive(Debug)]
 pub struct Node {
     run: RunId,

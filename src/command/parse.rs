@@ -20,7 +20,7 @@ pub enum Command {
     PlanAddNode { id: String, weight: f64 },
     /// `plan removenode ID ..`
     PlanRemoveNode { ids: Vec<String> },
-    /// `compare`, `balance` and the other commands of [`crate::tools::calculators`].
+    /// `compare`, `balance` and the other commands of `tools::calculators`.
     Query(Query),
     /// `repair`
     Repair,

@@ -59,7 +59,7 @@ impl Builder {
     /// afterwards. On Unix the directory may also be renamed while the store is open.
     ///
     /// After a `fork` only the parent can use the store. In the child every call is refused (E111, see
-    /// [the module's page](super)), and dropping the store writes and unlocks nothing.
+    /// the guide's page [`library`](crate::guide::library)), and dropping the store writes and unlocks nothing.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();

@@ -18,7 +18,7 @@
 //! | any | content (postcard) |
 //! | 8 | xxh3-64 of everything before it |
 //!
-//! The content is made of the types in [`protocol`](crate::protocol). If you change one of them, raise [`VERSION`].
+//! The content is made of the types in `protocol`. If you change one of them, raise [`VERSION`].
 //!
 //! # Caveats
 //! - A checksum is not a signature. Peers are trusted, except for input that would break the reader: keys, labels,

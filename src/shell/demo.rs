@@ -1,5 +1,5 @@
 //! The text of the demo and of the lessons: chapters that type real commands at a cluster, with a few sentences around
-//! them. A session of the [`shell`](crate::shell) plays them.
+//! them. A session of the shell plays them.
 //!
 //! Each line behind `kvsim> ` is parsed and executed as at the prompt, on a cluster in memory, and its real answer is
 //! shown. So the same seed gives the same bytes on every machine. The demo's sentences must hold for every seed, so
