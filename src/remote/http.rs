@@ -189,7 +189,14 @@ fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Res
     let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
     let response = match send(agent) {
         // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
-        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => send(&new_agent()),
+        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => {
+            let retried = send(&new_agent());
+            // The node may have carried out the first request, and died before it answered.
+            if request.method != "GET" && !retried.as_ref().is_ok_and(|response| response.is_from(node.identity)) {
+                return Err(NoResponse::Unsure(error.to_string()));
+            }
+            retried
+        }
         response => response,
     };
 

@@ -94,6 +94,11 @@ impl LiveClient {
                 {
                     failures.push(NoResponse::Unreached(response.error().to_string()).describe(&node));
                 }
+                // This node has changed nothing, but an earlier one may have stored the write.
+                Ok(response) if is_write && is_unsure && !response.is_success() => {
+                    failures.push(format!("{node} refuses: {}", response.error().diagnostic().message));
+                    break;
+                }
                 Ok(response) => {
                     self.observe(&node, None);
                     self.notes.extend(newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)));

@@ -320,3 +320,39 @@ fn ctrl_c_interrupts_pending_request() {
     assert!(!put().is_indeterminate());
     assert_eq!(fake.asked("PUT").len(), 1);
 }
+
+#[test]
+fn refusal_after_unanswered_write_is_indeterminate() {
+    let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
+    let serve = |listener, answer: Option<(u16, String, String)>| {
+        let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
+        let words = move |request: &str, _: &[u8]| {
+            if request.starts_with("GET") { Some((200, String::new(), page.clone())) } else { answer.clone() }
+        };
+        Fake::serve(listener, Box::new(words))
+    };
+    let refusal = json!({ "code": "KV-E201", "message": "no quorum: nothing was changed", "indeterminate": false });
+    let refusing = serve(a, Some((503, String::new(), refusal.to_string())));
+    let silent = serve(b, None);
+    let mut client = client(&[&refusing.address, &silent.address], false);
+    client.config.timeout = Time(10_000_000);
+
+    let error = client.write(&key_of(&client, "b"), Some(b"v"), &RequestOptions::default()).unwrap_err();
+    assert_eq!(refusing.asked("PUT").len(), 1);
+    assert!(error.is_indeterminate() && !error.to_string().contains("nothing was changed"), "{error}");
+}
+
+#[test]
+fn write_to_a_node_that_dies_is_indeterminate() {
+    let (listener, address) = Fake::listen();
+    let dying = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        // The port closes first, so the retry is refused.
+        drop(listener);
+        stream.read_exact(&mut [0; 3]).unwrap();
+    });
+    let request = NodeRequest { method: "PUT", path: "/kv/k".to_owned(), body: b"v".to_vec() };
+    let result = HttpClient::new().send(&contact("x", &address), request, Time(10_000_000));
+    dying.join().unwrap();
+    assert!(matches!(result, Err(NoResponse::Unsure(_))), "{:?}", result.err());
+}

@@ -31,7 +31,9 @@ fn stopped(command: &'static str, error: CommandError) -> CommandError {
     let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
-        CommandError::Cluster(Error::WriteUnanswered { .. }) => ": the command may or may not take effect".to_owned(),
+        CommandError::Cluster(error) if error.is_indeterminate() => {
+            ": the command may or may not take effect".to_owned()
+        }
         CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
         error => return error,
     };
