@@ -1,5 +1,6 @@
 //! The HTTP server's view of a running node: it queues each request for the event loop, and awaits the answer.
 
+use std::io::ErrorKind;
 use std::sync::mpsc::SyncSender;
 
 use serde_json::Value as Json;
@@ -10,7 +11,7 @@ use super::event_loop::{NodeInput, NodeLoop};
 use super::operations::QueuedRequest;
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
 use crate::api::recording::Recording;
-use crate::api::{Error, KeyAction, KeyRequest, OpReport};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
@@ -36,10 +37,18 @@ impl NodeHandle {
         &self,
         task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
     ) -> Result<T, Error> {
+        self.queue(task)?.await.map_err(|_| OVERLOADED)
+    }
+
+    /// Queues `task` for the node's thread. The receiver fails if the node ends before the task has sent its result.
+    fn queue<T: Send + 'static>(
+        &self,
+        task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
+    ) -> Result<oneshot::Receiver<T>, Error> {
         let (reply, answer) = oneshot::channel();
         // `send` would block a thread of the HTTP server while the queue is full.
         self.inputs.try_send(NodeInput::Run(Box::new(|node| task(node, reply)))).map_err(|_| OVERLOADED)?;
-        answer.await.map_err(|_| OVERLOADED)
+        Ok(answer)
     }
 
     async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Result<T, Error> {
@@ -50,7 +59,8 @@ impl NodeHandle {
     async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
         let failed = |why: &str| no_leader(why, TRY_AGAIN);
         let request = rpc.request.clone();
-        let leader = match self.run(|node, reply| node.on_rpc(request, reply)).await?? {
+        let answer = self.queue(|node, reply| node.on_rpc(request, reply))?;
+        let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
             RpcReply::Done(json) => return Ok(sorted(json)),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
             // Two nodes that take each other for the leader would otherwise forward it for ever.
@@ -60,12 +70,28 @@ impl NodeHandle {
         let identity = Identity { node: Some(leader.node), ..self.identity };
         let address = leader.address.clone();
         let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
-        let answer = forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?;
-        answer.map_err(|error| match error {
-            RpcError::Refused(diagnostic) => Error::Relayed(diagnostic),
-            error => failed(&format!("{} does not answer: {error}", leader.address)),
-        })
+        let answer = forwarded.await.map_err(|_| unanswered("forwarding to the leader was interrupted"))?;
+        answer.map_err(|error| forwarding_error(error, &leader.address))
     }
+}
+
+/// Returns the error of an RPC that was forwarded to the leader at `address`.
+fn forwarding_error(error: RpcError, address: &str) -> Error {
+    let why = format!("{address} does not answer: {error}");
+    match error {
+        RpcError::Refused(diagnostic) => Error::Relayed(diagnostic),
+        RpcError::OtherNode => no_leader(&why, TRY_AGAIN),
+        RpcError::Transport(ureq::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+            no_leader(&why, TRY_AGAIN)
+        }
+        RpcError::Transport(_) => unanswered(&why),
+    }
+}
+
+/// Returns E204 for an RPC that the leader may have received. It must not say that nothing was changed.
+fn unanswered(why: &str) -> Error {
+    let error = Diagnostic::new(ErrorCode::NoLeader, format!("{why}: the change may or may not take effect"));
+    Error::Relayed(Diagnostic { is_indeterminate: true, ..error.hint("check /ring, then try again") })
 }
 
 impl Service for NodeHandle {
@@ -141,3 +167,15 @@ impl PeerService for NodeHandle {
 
 const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
 const TRY_AGAIN: &str = "try again in a few seconds";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forwarded_change_is_indeterminate_unless_refused() {
+        let error = |kind: ErrorKind| forwarding_error(RpcError::Transport(ureq::Error::Io(kind.into())), "leader");
+        assert!(error(ErrorKind::ConnectionReset).is_indeterminate());
+        assert!(!error(ErrorKind::ConnectionRefused).is_indeterminate());
+    }
+}
