@@ -17,7 +17,8 @@ use super::error::{CommandError, lines_are};
 use super::render::counted;
 use super::response::{LoadProgress, Response};
 use super::{Milestone, ProgressFn, escape, files};
-use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, WriteReport};
+use crate::api::summary::down_note;
+use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 use crate::types::{Key, Time};
 
 /// The first line of a file from which `load` leaves nothing out.
@@ -187,10 +188,16 @@ pub(super) fn dump(
         return Err(unwritable(ErrorKind::AlreadyExists.into()));
     }
 
+    let Scanned { found, skipped } = backend.scan()?;
+    if lacks_a_range(backend, &skipped) {
+        let problem = format!("some keys have no replica that is up (down: {})", skipped.join(", "));
+        return Err(failure(&problem, "bring nodes back, or give their keys up with removenode --force"));
+    }
+
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
     let mut keys = 0;
     let mut bytes = 0;
-    for key in backend.scan()?.found {
+    for key in found {
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
@@ -215,16 +222,34 @@ pub(super) fn dump(
         CommandError::file(&name, &error.to_string(), "a power loss may remove the file", "check the disk")
     };
     files::sync_name(path).map_err(unsynced)?;
-    Ok(Response::Dumped { keys, bytes })
+    Ok(Response::Dumped { keys, bytes, notes: skipped_note(&skipped) })
 }
 
 /// Reads every key as [`dump`] does, but writes no file.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
-    for key in backend.scan().map(|scanned| scanned.found).unwrap_or_default() {
+    let Ok(Scanned { found, skipped }) = backend.scan() else { return };
+    if lacks_a_range(backend, &skipped) {
+        return;
+    }
+    for key in found {
         if backend.must_stop() || get(backend, &key, options).is_err() {
             return;
         }
     }
+}
+
+/// Returns true if all replicas of some range were `skipped`. A scan then cannot even tell which keys are missing.
+fn lacks_a_range(backend: &mut impl Backend, skipped: &[String]) -> bool {
+    if skipped.is_empty() {
+        return false;
+    }
+    let Ok(inspection) = backend.inspection() else { return true };
+    inspection.ring_report().tokens.iter().any(|token| token.replicas.iter().all(|node| skipped.contains(node)))
+}
+
+/// Returns a note that names the nodes whose keys are missing from a list or a count.
+pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
+    down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
 }
 
 fn put(backend: &mut impl Backend, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {

@@ -4,7 +4,6 @@ use super::parse::FaultCommand;
 use super::render::{clock, counted};
 use super::response::{KeyResult, LoadProgress, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency};
-use crate::api::summary::down_note;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     OpReport, RequestOptions, Scanned,
@@ -211,11 +210,11 @@ fn respond<B: Backend>(
         Command::ExplainGet { key, verbose, .. } => explained(backend, key, None, verbose, next())?,
         Command::Keys { node: None } => {
             let Scanned { found, skipped } = backend.scan()?;
-            Response::Keys { keys: found, notes: skipped_note(&skipped) }
+            Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) }
         }
         Command::Count => {
             let Scanned { found, skipped } = backend.key_count()?;
-            Response::Count { keys: found, notes: skipped_note(&skipped) }
+            Response::Count { keys: found, notes: bulk::skipped_note(&skipped) }
         }
         Command::PlanAddNode { id, weight } => Response::Planned(backend.administration()?.addition_plan(&id, weight)?),
         Command::PlanRemoveNode { ids } => Response::Planned(backend.administration()?.removal_plan(&ids)?),
@@ -379,11 +378,6 @@ fn show_named(cluster: &mut dyn Inspection, name: Vec<u8>, is_key: bool, verbose
 
 fn running_change(backend: &mut impl Backend) -> Option<ChangeUnderWay> {
     backend.inspection().ok()?.running_change()
-}
-
-/// Returns a note that names the nodes whose keys are missing from a list or a count.
-fn skipped_note(skipped: &[String]) -> Vec<String> {
-    down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
 }
 
 fn explained<B: Backend>(

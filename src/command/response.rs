@@ -107,8 +107,8 @@ pub enum Response {
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
     History(Vec<(usize, String)>),
-    /// `dump`
-    Dumped { keys: u64, bytes: u64 },
+    /// `dump`. The notes name the nodes that were not asked.
+    Dumped { keys: u64, bytes: u64, notes: Vec<String> },
     /// `demo` and `lesson`: lines to show as they are
     Demonstrated(Vec<String>),
     /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
@@ -182,6 +182,7 @@ impl Response {
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
             Response::Removed { notes, .. } | Response::Consistency { notes, .. } => notes,
+            Response::Dumped { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],

@@ -183,3 +183,19 @@ fn killed_dump_leaves_no_file() {
     assert!(!output.status.success() && text(&output.stdout).contains("20 keys"), "{output:?}");
     assert!(!home.path("work/all").exists());
 }
+
+#[test]
+fn dump_refuses_when_all_replicas_of_a_range_are_down() {
+    let home = Home::new();
+    let dump = |replicas| {
+        let arguments = ["--replicas", replicas, "-c", "fill 20; kill node1; dump keys.tsv"];
+        let output = kvsim(&home.path("work")).args(arguments).output().unwrap();
+        (output.status.code(), text(&[output.stdout, output.stderr].concat()))
+    };
+    let (code, said) = dump("1");
+    assert!(code == Some(1) && said.contains("some keys have no replica that is up (down: node1)"), "{said}");
+    assert!(!home.path("work/keys.tsv").exists());
+
+    let (code, said) = dump("3");
+    assert!(code == Some(0) && said.contains("dumped 20 keys") && said.contains("note: node1 is down"), "{said}");
+}

@@ -114,7 +114,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
-        Response::Dumped { keys, bytes: n } => out.line(&format!("dumped {}, {}", counted(*keys, "key"), bytes(*n))),
+        Response::Dumped { keys, bytes, .. } => dumped(out, *keys, *bytes),
         Response::Help(subject) => help_text(out, *subject),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
@@ -136,6 +136,10 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
     for line in lines {
         out.row(line);
     }
+}
+
+fn dumped(out: &mut TextWriter, keys: u64, size: u64) {
+    out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
 }
 
 fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
