@@ -108,14 +108,12 @@ fn ring_change_fields() {
 fn figures_of_a_dead_node_are_null() {
     let object = last("put a 1; kill node1; stats");
     assert!(object["nodes"][0]["keys"].is_null() && object["nodes"][0]["log_bytes"].is_null(), "{object}");
-    assert_eq!(object["partial"], false);
-    assert_eq!(last("put a 1; kill node1; kill node2; kill node3; stats")["partial"], true);
 }
 
 #[test]
 fn stats_fields() {
     let object = last("mput a 1 b 2 c 3; get a; stats");
-    assert_fields(&object, "command ok keys copies nodes partial cv max_over_mean operations");
+    assert_fields(&object, "command ok keys copies nodes cv max_over_mean operations");
     assert_eq!((&object["keys"], &object["copies"]), (&value!(3), &value!(9)));
     let nodes = object["nodes"].as_array().unwrap();
     for node in nodes {
@@ -127,7 +125,7 @@ fn stats_fields() {
     assert_fields(&object["operations"], "issued ok failed indeterminate in_flight");
     let object = last("nodes");
     assert_fields(&object["nodes"][0], "id state tokens faults");
-    assert_fields(&last("show"), "command ok keys copies nodes partial cv max_over_mean operations");
+    assert_fields(&last("show"), "command ok keys copies nodes cv max_over_mean operations");
 }
 
 #[test]

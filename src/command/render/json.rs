@@ -107,7 +107,6 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Show(stats) | Response::Stats(stats) => json!({
             "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
-            "partial": stats.is_partial,
             "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
         Response::Status { nodes, seen_by, change } => {
