@@ -85,10 +85,14 @@ impl HttpError {
     }
 
     fn body(&self) -> Vec<u8> {
-        // With these two fields, a client can take the error apart again.
-        let parts = json!({ "hint": self.error.hint, "indeterminate": self.error.is_indeterminate });
-        json::line(&json::merge([json!({ "command": null, "ok": false }), json::error_fields(&self.error), parts]))
+        json::line(&json::merge([json!({ "command": null }), error_fields(&self.error)]))
     }
+}
+
+/// Returns the JSON fields of an error. With the last two, a client can take the error apart again.
+pub fn error_fields(error: &Diagnostic) -> serde_json::Value {
+    let parts = json!({ "hint": error.hint, "indeterminate": error.is_indeterminate });
+    json::merge([json!({ "ok": false }), json::error_fields(error), parts])
 }
 
 impl From<Error> for HttpError {

@@ -12,7 +12,7 @@ use axum::{Extension, Router};
 use serde_json::json;
 
 use super::counters::HttpCounters;
-use super::error::HttpError;
+use super::error::{HttpError, error_fields};
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, WriteReport};
@@ -140,11 +140,10 @@ async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
         return Ok(json(report));
     }
 
-    let message = format!(
-        "the repair skipped {} (not answering, or unable to write); bring all nodes back, then repair again",
-        left_out.join(" ")
-    );
-    let error = json!({ "ok": false, "code": ErrorCode::NodeState.name(), "message": message });
+    let message = format!("the repair skipped {} (not answering, or unable to write)", left_out.join(" "));
+    let skipped = Diagnostic::new(ErrorCode::NodeState, message).hint("bring all nodes back, then repair again");
+    // The other nodes have been repaired.
+    let error = error_fields(&Diagnostic { is_indeterminate: true, ..skipped });
     Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
 }
 
