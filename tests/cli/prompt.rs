@@ -81,6 +81,15 @@ fn temporary() -> tempfile::TempDir {
 }
 
 #[test]
+fn first_ring_change_is_explained_once() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("fill 100; addnode node4; removenode node2; exit\r").expect("keys");
+    let (output, _) = rest_of(terminal);
+    assert_eq!(output.matches("tip: virtual nodes are").count(), 1, "{output}");
+}
+
+#[test]
 fn first_put_is_explained_once() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);

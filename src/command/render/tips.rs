@@ -25,6 +25,12 @@ pub fn tip(response: &Response) -> Option<Tip> {
         Response::NodeAdded(report) if report.copies < FEW_COPIES => {
             ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
         }
+        Response::NodeAdded(report) | Response::NodeRemoved(report) if report.new_primaries.is_some() => (
+            "ring change",
+            "virtual nodes are a node's positions on the ring that places the keys. hash mod N is a simpler way to \
+             place them, shown only for comparison. See help vnode and help hashing."
+                .to_owned(),
+        ),
         Response::Show(stats) if stats.keys == 0 && !stats.nodes.is_empty() => {
             ("fill", "fill 1000 writes a thousand keys".to_owned())
         }
