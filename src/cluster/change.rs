@@ -481,14 +481,14 @@ impl Cluster {
 fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId>) {
     use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
     let words = match kind {
-        ChangeKind::Add => ("joining complete", "joining called off"),
-        ChangeKind::Remove { .. } => ("leaving complete", "leaving called off"),
-        ChangeKind::Clear(_) => ("clearing complete", "clearing called off"),
+        ChangeKind::Add => ("joining complete", "joining aborted"),
+        ChangeKind::Remove { .. } => ("leaving complete", "leaving aborted"),
+        ChangeKind::Clear(_) => ("clearing complete", "clearing aborted"),
         ChangeKind::Task(HandOff(_)) => ("has handed over", "could not hand over"),
-        ChangeKind::Task(Restore(_)) => ("has got back what it lost", "could not get back what it lost"),
-        ChangeKind::Task(ReplaceVoters) => ("voters seated", "voters not seated"),
-        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair called off"),
-        ChangeKind::Resume => ("resumed change complete", "resumed change called off"),
+        ChangeKind::Task(Restore(_)) => ("restored", "not restored"),
+        ChangeKind::Task(ReplaceVoters) => ("voters replaced", "voters not replaced"),
+        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair aborted"),
+        ChangeKind::Resume => ("resumed change complete", "resumed change aborted"),
     };
     let node = match kind {
         ChangeKind::Task(HandOff(node) | Restore(node)) => Some(node),

@@ -154,14 +154,14 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "7fadcd482e2c169d",
-    "08c7aaaa1ad1abf3",
+    "6fcc191a38f3c1dd",
     "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
     "ce6c2ef75535072d",
-    "7594a4a1d4a82673",
+    "80458fd27480a808",
     "eec2d18694134a6a",
-    "95499f4b6e79a22f",
-    "db4151b27cea7304",
+    "a68d097a6fac7e7a",
+    "6a14068b10731606",
     "1290922f30ec3b6f",
 ];
 
