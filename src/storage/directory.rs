@@ -452,8 +452,8 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), 
         (Some(TITLE), Some(found)) if found > FORMAT_VERSION => {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
         }
-        (Some(TITLE), _) => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
-        _ => Err(StorageError::Foreign { file }),
+        // Even without the title it is no foreign file: the advice to move it away would leave the logs without FORMAT.
+        _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
 }
 

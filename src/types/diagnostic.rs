@@ -15,7 +15,7 @@ named_enum! {
         Damaged = "KV-E101",
         /// E102: files of a log are missing.
         MissingFiles = "KV-E102",
-        /// E103: the data directory holds a file that kvsim did not create.
+        /// E103: the data directory holds a file that kvsim did not create, or has lost its FORMAT file.
         ForeignFile = "KV-E103",
         /// E104: a newer kvsim wrote the files.
         NewerFormat = "KV-E104",

@@ -41,6 +41,12 @@ fn assert_advises(stderr: &str, code: &str, advice: &str) {
     assert!(stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)), "{stderr}");
 }
 
+/// Returns the text of a FORMAT file as junk, empty, cut within its first line, cut later, and edited.
+fn damaged_formats(intact: &str) -> [String; 5] {
+    let cut = |len: usize| intact[..len].to_owned();
+    ["junk\n".to_owned(), String::new(), cut(5), cut(intact.len() / 2), intact.replace("copies: 3", "copies: 2")]
+}
+
 /// Runs a session whose last command fails, and then the commands `next`, none of which may fail.
 #[track_caller]
 fn advised(failing: &str, code: &str, advice: &str, next: &str) {

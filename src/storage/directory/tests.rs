@@ -186,9 +186,9 @@ fn damaged_format_file_is_refused() {
         (FRESH.to_text(Some(false)) + "more\n", "KV-E101"),
         (FRESH.to_text(Some(false)).replace("format: 2", "format: 3"), "KV-E104"),
         (FRESH.to_text(Some(false)).replace("format: 2", "format: x"), "KV-E101"),
-        (FRESH.to_text(Some(false)).replace("kvsim", "other"), "KV-E103"),
-        (String::new(), "KV-E103"),
-        ("x".repeat(100_000), "KV-E103"),
+        (FRESH.to_text(Some(false)).replace("kvsim", "other"), "KV-E101"),
+        (String::new(), "KV-E101"),
+        ("x".repeat(100_000), "KV-E101"),
     ] {
         fs::write(root.path().join("FORMAT"), &changed).unwrap();
         let error = Directory::open(root.path(), &FRESH).unwrap_err();
@@ -201,7 +201,11 @@ fn damaged_format_file_is_refused() {
         flipped[bit / 8] ^= 1 << (bit % 8);
         disk.plant(FORMAT, &flipped);
         let error = read_format(&disk, FORMAT).unwrap_err();
-        assert!(matches!(error.code().name(), "KV-E101" | "KV-E103" | "KV-E104"), "bit {bit}: {error}");
+        assert!(matches!(error.code().name(), "KV-E101" | "KV-E104"), "bit {bit}: {error}");
+    }
+    for len in 0..good.len() {
+        disk.plant(FORMAT, &good[..len]);
+        assert_eq!(read_format(&disk, FORMAT).unwrap_err().code(), "KV-E101", "cut to {len} bytes");
     }
     fs::write(root.path().join("FORMAT"), FRESH.to_text(Some(false)).replace("copies: 3", "copies: 2")).unwrap();
     insta::assert_snapshot!(Directory::open(root.path(), &FRESH).unwrap_err(), @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");

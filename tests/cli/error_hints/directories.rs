@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::assert_advises;
+use super::{assert_advises, damaged_formats};
 use crate::cli::{kvsim, text};
 use crate::processes::world::SmallDisk;
 
@@ -101,10 +101,38 @@ fn e101_damaged_node_recovers() {
 fn e101_restored_format_file_opens() {
     let workspace = Workspace::new();
     let backup = fs::read_to_string(workspace.path("d/FORMAT")).unwrap();
-    fs::write(workspace.path("d/FORMAT"), backup.replace("copies: 3", "copies: 2")).unwrap();
-    workspace.is_refused(&[], "KV-E101", "restore it from a backup");
-    fs::write(workspace.path("d/FORMAT"), backup).unwrap();
-    workspace.is_whole(&[]);
+    for damaged in damaged_formats(&backup) {
+        fs::write(workspace.path("d/FORMAT"), damaged).unwrap();
+        workspace.is_refused(&[], "KV-E101", "restore it from a backup");
+        workspace.is_refused(&["--recover", "prefix"], "KV-E101", "restore it from a backup");
+        fs::write(workspace.path("d/FORMAT"), &backup).unwrap();
+        workspace.is_whole(&[]);
+    }
+}
+
+/// The backup is older than the servers, so it says that there are none.
+#[test]
+fn e101_store_opens_with_restored_format_file() {
+    let directory = TempDir::new().unwrap();
+    let format = directory.path().join("FORMAT");
+    let open = || kvsim::KeyValueStore::builder().directory(directory.path()).build();
+    let store = open().unwrap();
+    let backup = fs::read_to_string(&format).unwrap();
+    store.add_server("a").unwrap();
+    store.set("apple", "red").unwrap();
+    drop(store);
+
+    let is_refused_until_restored = |text: String, code: &str, advice: &str| {
+        fs::write(&format, text).unwrap();
+        let error = open().err().unwrap().to_string();
+        assert!(error.starts_with(code) && error.contains(advice), "{error}");
+        fs::write(&format, &backup).unwrap();
+        assert_eq!(open().unwrap().get("apple").unwrap().as_deref(), Some(&b"red"[..]));
+    };
+    for damaged in damaged_formats(&backup) {
+        is_refused_until_restored(damaged, "KV-E101", "restore it from a backup");
+    }
+    is_refused_until_restored(backup.replace("format: ", "format: 9"), "KV-E104", "use a newer kvsim");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 
-use super::assert_advises;
+use super::{assert_advises, damaged_formats};
 use crate::cli::{kvsim, text};
 use crate::processes::world::{Client, Node, PATIENCE, World, get, patiently, put};
 
@@ -52,6 +52,32 @@ impl Drop for Server {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// The guide offers the file of another member in place of a backup.
+#[test]
+fn e101_node_starts_with_restored_format_file() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    world.kill(nodes[1]);
+    let format = world.directory(nodes[1].port).join("FORMAT");
+    let backup = fs::read_to_string(&format).unwrap();
+    for damaged in damaged_formats(&backup) {
+        fs::write(&format, damaged).unwrap();
+        for flags in [&[][..], &["--recover", "prefix", "--join", &nodes[0].address()]] {
+            assert_advises(&world.refused(nodes[1].port, flags), "KV-E101", "restore it from a backup");
+        }
+    }
+    fs::write(&format, backup.replace("format: ", "format: 9")).unwrap();
+    assert_advises(&world.refused(nodes[1].port, &[]), "KV-E104", "use a newer kvsim");
+
+    assert_eq!(fs::read_to_string(world.directory(nodes[0].port).join("FORMAT")).unwrap(), backup);
+    fs::write(&format, backup).unwrap();
+    // Alone, the node can have the value only from its own log.
+    world.kill(nodes[0]);
+    world.restart(nodes[1]);
+    assert_eq!(world.until("it serves", || get(nodes[1], "apple?consistency=1")), "red");
 }
 
 #[test]
