@@ -15,7 +15,7 @@ use super::head;
 use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
-use crate::types::{Key, Time};
+use crate::types::{Key, LimitError, Time};
 
 /// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
 pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
@@ -137,6 +137,19 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
     tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
 }
 
+/// Reads a value of at most `max` bytes.
+pub async fn value(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
+    limited_body(body, max, within, |announced| {
+        let mut error = LimitError::Value { len: announced.unwrap_or_default(), max }.diagnostic();
+        if announced.is_none() {
+            // The rest of the body stays unread, so its size is unknown.
+            error.message = format!("the value is too large (more than the limit of {max} bytes)");
+        }
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
+    })
+    .await
+}
+
 /// Reads a body of at most `max` bytes that is not a value.
 pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
@@ -146,18 +159,19 @@ pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, H
     .await
 }
 
-/// Reads a body of at most `max` bytes, or fails with `too_large` of its length. Memory grows only with the bytes received, and
-/// an announced length that is too large is rejected before any is read.
-pub async fn limited_body(
+/// Reads a body of at most `max` bytes, or fails with `too_large` of its length, if the request announces one.
+///
+/// Memory grows only with the bytes received, and an announced length that is too large is rejected before any is read.
+async fn limited_body(
     mut body: Body,
     max: usize,
     within: Duration,
-    too_large: impl Fn(usize) -> HttpError,
+    too_large: impl Fn(Option<usize>) -> HttpError,
 ) -> Result<Vec<u8>, HttpError> {
     let too_large = |length| too_large(length).with_kind(HostileKind::TooLarge);
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > max {
-        return Err(too_large(announced));
+        return Err(too_large(Some(announced)));
     }
 
     let reading = async {
@@ -167,7 +181,7 @@ pub async fn limited_body(
             let Ok(data) = frame.into_data() else { continue };
             // A chunked body announces no length, so the limit is checked again as the bytes arrive.
             if data.len() > max - bytes.len() {
-                return Err(too_large(bytes.len() + data.len()));
+                return Err(too_large(None));
             }
             bytes.extend_from_slice(&data);
         }

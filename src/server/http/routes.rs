@@ -21,7 +21,7 @@ use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
 use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
-use crate::types::{LimitError, Value, Version};
+use crate::types::{Value, Version};
 
 /// The state that all handlers share.
 pub struct AppState<S> {
@@ -94,9 +94,7 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
 async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout"])?;
     let key = request::key(&uri)?;
-    let max = app.limits.max_value;
-    let too_large = |len| Error::Limit(LimitError::Value { len, max }).into();
-    let value = request::limited_body(body, max, app.limits.body, too_large).await?;
+    let value = request::value(body, app.limits.max_value, app.limits.body).await?;
 
     let request = KeyRequest { key, action: KeyAction::Put(Value::from(value)), options: query.options };
     let written = app.service.request(request, query.timeout).await?.into_written();

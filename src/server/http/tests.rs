@@ -382,6 +382,24 @@ fn requests_exactly_at_limits_are_accepted() {
     assert_eq!(server.counters.all_hostile(), 0);
 }
 
+/// The server stops reading a chunked body at the limit, so it cannot know the size.
+#[test]
+fn too_large_value_has_size_only_if_announced() {
+    let server = server();
+    let announced = server.ask("PUT", "/kv/k", [0; 5000]).json();
+    assert!(announced["message"].as_str().unwrap().contains("(5000 bytes, the limit is 1000)"), "{announced}");
+
+    let mut client = server.connect();
+    let chunks = format!("258\r\n{}\r\n", "v".repeat(600)).repeat(5);
+    client
+        .send(format!("PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}0\r\n\r\n"));
+    let chunked = client.reply(false).unwrap().json();
+    assert!(chunked["message"].as_str().unwrap().contains("(more than the limit of 1000 bytes)"), "{chunked}");
+    for field in ["code", "hint", "indeterminate"] {
+        assert_eq!(chunked[field], announced[field], "{field}");
+    }
+}
+
 #[test]
 fn excess_connections_get_503() {
     let server = Server::start(HttpLimits { connections: 3, ..HttpLimits::default() });
