@@ -1,6 +1,6 @@
 //! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
-//! A [`Cluster`] is a discrete-event simulator, and a [`Simulation`] is the state that it works on. Each host has a
+//! A [`Cluster`] is a discrete-event simulator, and a [`World`] is the state that it works on. Each host has a
 //! disk and, while it is up, a [`Node`](crate::node::Node): the same code that `kvsim node` runs on sockets. Events are
 //! arriving messages, finished commits and timers. One thread plays them in the order of their times, and in the order
 //! of scheduling if the times are equal. Virtual time moves only inside the methods of [`Cluster`].
@@ -23,23 +23,15 @@ mod change;
 pub(crate) mod check;
 mod control;
 mod data_dir;
-pub(crate) mod delays;
-mod event;
-mod faults;
-mod host;
 mod inspect;
-mod lifecycle;
 mod membership_view;
 mod movement;
-mod network;
-mod queue;
 pub(crate) mod record;
 mod requests;
 mod serving;
 mod settle;
-mod simulation;
-mod transport;
 mod workload;
+mod world;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -50,11 +42,12 @@ use std::task::Poll;
 
 pub use admin::AdminJob;
 pub(crate) use check::probes::Probe;
-pub use faults::{Trap, TrapEffect};
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
-pub use simulation::Simulation;
 pub use workload::MAX_CLIENTS;
+pub use world::World;
+pub(crate) use world::delays;
+pub use world::faults::{Trap, TrapEffect};
 
 pub use crate::protocol::envelope::OperationId;
 
@@ -63,9 +56,9 @@ use crate::api::ClusterSettings;
 use crate::api::Error;
 use crate::api::OpenReport;
 use crate::api::latency::Latency;
-use crate::cluster::network::Network;
-use crate::cluster::queue::EventQueue;
 use crate::cluster::record::trace::{Trace, TraceEvent};
+use crate::cluster::world::network::Network;
+use crate::cluster::world::queue::EventQueue;
 use crate::node::NodeOutput;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
@@ -76,8 +69,8 @@ use crate::storage::log::SyncPolicy;
 use crate::types::rng::{Rng, RngStreams};
 use crate::types::{Levels, Limits, NodeId, Time, Version};
 use check::checkers::Checkers;
-use event::SimEvent;
 use record::recorder::Recorder;
+use world::event::SimEvent;
 
 /// Stands for the operator where a node id is needed. No node has this id.
 const OPERATOR: NodeId = NodeId(u32::MAX);
@@ -241,7 +234,7 @@ struct InterruptState {
 /// ```
 #[derive(Debug)]
 pub struct Cluster {
-    simulation: Simulation,
+    world: World,
     checkers: Checkers,
     streams: RngStreams,
     queue: EventQueue<SimEvent>,
@@ -249,7 +242,7 @@ pub struct Cluster {
     disk_rng: Rng,
     /// Draws the damage that power losses and bit rot do.
     crash_rng: Rng,
-    delays: Option<Box<transport::RequestDelays>>,
+    delays: Option<Box<world::transport::RequestDelays>>,
     trace: Trace,
     recorder: Option<Box<Recorder>>,
     changes: change::ChangeLog,
@@ -268,10 +261,10 @@ pub struct Cluster {
 }
 
 impl Deref for Cluster {
-    type Target = Simulation;
+    type Target = World;
 
-    fn deref(&self) -> &Simulation {
-        &self.simulation
+    fn deref(&self) -> &World {
+        &self.world
     }
 }
 
@@ -281,19 +274,19 @@ impl Cluster {
     /// # Errors
     /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
     pub fn open(mut config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
-        let (dir, labels) = data_dir::ClusterDir::open(&mut config, backing)?;
+        let (dir, labels) = world::disks::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
         let streams = RngStreams::new(config.seed);
 
         let mut cluster = Cluster {
-            simulation: Simulation {
+            world: World {
                 now: Time(0),
                 network: Network::new(config.latency.clone(), &streams),
-                nodes: host::NodeMap::default(),
+                nodes: world::host::NodeMap::default(),
                 labels: BTreeMap::new(),
                 had_incarnations: BTreeMap::new(),
                 topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
-                faults: faults::Faults::default(),
+                faults: world::faults::Faults::default(),
                 newest: Version::ZERO,
                 is_served: false,
                 dir,
@@ -331,7 +324,7 @@ impl Cluster {
 
     /// Sets the consistency levels of requests that name none.
     pub fn set_levels(&mut self, levels: Levels) {
-        self.simulation.config.levels = levels;
+        self.world.config.levels = levels;
     }
 
     /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
@@ -349,7 +342,7 @@ impl Cluster {
     pub fn step(&mut self) -> bool {
         self.record(Recorder::before_event);
         let Some((at, event)) = self.queue.pop() else { return false };
-        self.simulation.now = self.now.max(at);
+        self.world.now = self.now.max(at);
 
         // The link is checked on arrival, so a partition also loses the messages that were already under way.
         if let SimEvent::Arrive { envelope, number, .. } = &event
@@ -395,7 +388,7 @@ impl Cluster {
             self.step();
         }
         self.record(Recorder::before_event);
-        self.simulation.now = until;
+        self.world.now = until;
     }
 
     /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
@@ -471,13 +464,13 @@ impl Cluster {
         }
 
         if let Some((node, involves_agent)) = watched {
-            self.checkers.after_event(&self.simulation, node, involves_agent);
+            self.checkers.after_event(&self.world, node, involves_agent);
         }
     }
 
     /// Adds an event to the trace and to the recording.
     fn note(&mut self, event: TraceEvent) {
-        self.record(|recorder, simulation| recorder.on_trace(simulation, &event));
+        self.record(|recorder, world| recorder.on_trace(world, &event));
         self.trace.record(event);
     }
 }

@@ -405,7 +405,7 @@ impl Cluster {
 
         // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
         self.changes.term = 0;
-        self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
+        self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
         self.hurry_election();
         self.remove_former_members();
 

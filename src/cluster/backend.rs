@@ -35,7 +35,7 @@ impl Backend for Cluster {
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
-        Ok(Scanned { found: self.simulation.count(), skipped: self.down_nodes() })
+        Ok(Scanned { found: self.world.count(), skipped: self.down_nodes() })
     }
 
     fn pass_time(&mut self) {

@@ -414,13 +414,13 @@ impl Cluster {
         if is_forced {
             let remaining = self.newest_versions(nodes);
             let now = self.now;
-            self.checkers.on_forced_removal(&self.simulation, nodes, &remaining);
+            self.checkers.on_forced_removal(&self.world, nodes, &remaining);
             lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
             lost.sort_unstable();
         }
 
         for id in nodes {
-            if let Some(host) = self.simulation.nodes.get_mut(id) {
+            if let Some(host) = self.world.nodes.get_mut(id) {
                 host.is_retiring = true;
             }
             self.with_node(*id, Node::leave);

@@ -17,7 +17,7 @@ pub mod rules;
 mod tests;
 
 use super::check::ack_history::MAX_FINDINGS;
-use super::{Cluster, Simulation};
+use super::{Cluster, World};
 use crate::api::summary::down_note;
 use crate::api::{CheckReport, MessageCounts};
 use crate::cluster::check::rules::shown;
@@ -153,7 +153,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
     /// its whole log again, and compare it with its table and cache.
     fn check_stores(&self, report: &mut CheckReport) {

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
 
-use super::host::Host;
-use super::{Cluster, NodeId, OPERATOR, Probe, Simulation};
+use super::world::host::Host;
+use super::{Cluster, NodeId, OPERATOR, Probe, World};
 use crate::api::Error;
 use crate::api::summary::stage_name;
 use crate::cluster::record::trace::TraceEvent;
@@ -29,7 +29,7 @@ impl Cluster {
             AgentEvent::Elected { term } => {
                 self.note(TraceEvent { number: term, ..self.event_at(node, "elect") });
                 self.changes.elected = term.max(self.changes.elected);
-                self.checkers.on_elected(&self.simulation, node, term);
+                self.checkers.on_elected(&self.world, node, term);
             }
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
             AgentEvent::Deposed { term } => self.note(TraceEvent { number: term, ..self.event_at(node, "depose") }),
@@ -42,7 +42,7 @@ impl Cluster {
 
     /// Handles a topology that `node` has learned is committed.
     pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        self.checkers.on_committed(&self.simulation, node, topology);
+        self.checkers.on_committed(&self.world, node, topology);
         // Several nodes report the same topology, some of them late. Only the first report changes anything.
         if topology.epoch() <= self.topology.epoch() {
             return;
@@ -51,10 +51,10 @@ impl Cluster {
         let stage = topology.stage();
         self.note(TraceEvent { what: stage_name(stage), number: topology.epoch().0, ..self.event_at(node, "stage") });
 
-        let before = std::mem::replace(&mut self.simulation.topology, Arc::clone(topology));
+        let before = std::mem::replace(&mut self.world.topology, Arc::clone(topology));
         if before.record().voters != topology.record().voters {
             // A voter that went may have been the leader.
-            self.simulation.faults.last_disruption = self.now;
+            self.world.faults.last_disruption = self.now;
         }
         if before.stage() != stage {
             self.trigger_scheduled_kills(stage);
@@ -105,17 +105,17 @@ impl Cluster {
         }
         // All hosts keep the appointment, for `tell_of_appointment` at their next restart.
         for id in survivors.union(&gone) {
-            if let Some(host) = self.simulation.nodes.get_mut(id) {
+            if let Some(host) = self.world.nodes.get_mut(id) {
                 host.appointment = Some(Arc::clone(&topology));
             }
         }
 
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
-        self.simulation.topology = topology;
-        self.simulation.faults.last_disruption = self.now;
+        self.world.topology = topology;
+        self.world.faults.last_disruption = self.now;
         // The new voters may have missed the last terms, so they may lead an earlier one next.
         self.changes.term = 0;
-        self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
+        self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
         self.hurry_election();
         Ok(())
     }
@@ -132,7 +132,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns true if the failure detector of `observer` considers `node` alive.
     pub(super) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
@@ -185,7 +185,7 @@ impl Simulation {
         self.missing_of(&self.topology.record().voters)
     }
 
-    /// Like [`Simulation::missing_voters`], for any set of voters.
+    /// Like [`World::missing_voters`], for any set of voters.
     pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
         node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
     }

@@ -1,7 +1,7 @@
 //! The nodes' files: creating a cluster, and recovering one from its logs.
 //!
 //! A new cluster gets its first nodes in one step. Its directory counts as created once all their logs hold the first
-//! topology; a start that is cut off earlier begins anew (see [`Directory`]).
+//! topology; a start that is cut off earlier begins anew (see [`Directory`](crate::storage::directory::Directory)).
 //!
 //! Recovery reads only the logs. Each holds the last topology that its node adopted, and the newest of these wins.
 //! Every node is brought to that topology, and a change that it names is resumed. A node directory that it does not
@@ -11,8 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::admin::WaitTimer;
-use super::host::Host;
-use super::{Backing, Cluster, ClusterConfig, NodeId};
+use super::world::disks::ClusterDir;
+use super::world::host::Host;
+use super::{Cluster, NodeId};
 use crate::api::{Error, OpenReport};
 use crate::cluster::record::trace::TraceEvent;
 use crate::node::{Durability, NodeConfig};
@@ -21,23 +22,10 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
-use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
+use crate::storage::directory::{ClosedLogs, LogState, Note};
+use crate::storage::log::{Log, LogOptions, LogRecovery};
 use crate::storage::record::RecordBody;
-use crate::storage::store::{RecoveredState, Store, StoreOptions};
-use crate::types::rng::RngStreams;
 use crate::types::{MAX_NODES, Time};
-
-/// The files of a cluster.
-#[derive(Debug)]
-pub(super) struct ClusterDir {
-    pub(super) directory: Directory,
-    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node has synced.
-    disks: BTreeMap<String, Arc<FaultyDisk>>,
-    /// The number of power losses of each node.
-    power_losses: BTreeMap<String, u64>,
-}
 
 /// The result of reading all logs once.
 #[derive(Debug, Default)]
@@ -55,109 +43,7 @@ struct ClusterScan {
     leftovers: Vec<String>,
 }
 
-impl ClusterConfig {
-    /// Returns the host id that `status` shows. It leaves out the random id of a real directory, because the same seed
-    /// must print the same bytes.
-    pub(super) fn host_id(&self, label: &str) -> u64 {
-        node_uid(uid_of_seed(self.seed), label, NodeId(0))
-    }
-
-    pub(super) fn store_options(&self) -> StoreOptions {
-        let log =
-            LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
-        StoreOptions { log, cache_entries: self.cache_entries, shards: self.table_shards }
-    }
-}
-
 impl ClusterDir {
-    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
-    pub(super) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
-        let cluster_uid = match backing {
-            Backing::Directory { new_uid, .. } => new_uid,
-            Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
-        };
-        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.replicas, vnodes: config.vnodes, cluster_uid };
-
-        let (directory, labels) = match backing {
-            Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
-            Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
-            Backing::Directory { locked, replicas: copies, vnodes, .. } => {
-                let (directory, labels) = Directory::open_locked(locked, &fresh)?;
-                directory.check_flags(copies, vnodes)?;
-                (directory, labels)
-            }
-        };
-        config.replicas = directory.format.copies;
-        config.vnodes = directory.format.vnodes;
-
-        // Each line of the note holds a label and the number of its power losses. Other lines are skipped.
-        let boots = directory.read_note(Note::Boots)?;
-        let lines = boots.lines().filter_map(|line| line.split_once(' '));
-        let power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
-        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses }, labels))
-    }
-
-    /// Returns the disk that all nodes share.
-    pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        Arc::clone(&self.directory.disk)
-    }
-
-    /// Returns a node's own disk wrapper.
-    pub(super) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
-        let shared = self.disk();
-        Arc::clone(self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))))
-    }
-
-    /// Returns the boot id of a node's machine. It changes with each power loss.
-    pub(super) fn boot_id(&self, label: &str) -> u128 {
-        1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
-    }
-
-    /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
-    pub(super) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
-        let count = self.power_losses.entry(label.to_owned()).or_default();
-        // The count was read from a file, so it may be any number.
-        *count = count.wrapping_add(1);
-        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
-        self.directory.write_note(Note::Boots, &lines.collect::<String>())
-    }
-
-    /// Returns the identifier in the headers of a node's log. It depends on the label only, because the node's id is
-    /// not known until the log has been read.
-    pub(super) fn uid(&self, label: &str) -> u64 {
-        node_uid(self.directory.format.cluster_uid, label, NodeId(0))
-    }
-
-    /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
-    pub(super) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
-        self.disks.remove(label);
-        self.directory.remove_node(label)
-    }
-
-    /// Moves aside a directory that has the name of a new node.
-    pub(super) fn vacate(&mut self, label: &str) -> Result<(), StorageError> {
-        if self.directory.vacate(label)? {
-            self.disks.remove(label);
-        }
-        Ok(())
-    }
-
-    /// Returns the number of bytes of a node's file that would survive a power loss.
-    pub(super) fn synced(&self, label: &str, file: &str) -> Option<u64> {
-        self.disks.get(label)?.synced(file).ok()
-    }
-
-    /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
-    pub(super) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
-        let image = self.disks.get(label)?.durable_image(label).ok()?;
-        // The store is read once, so more shards would be wasted.
-        Store::open(Arc::new(image), self.identity(label), StoreOptions { shards: 1, ..config.store_options() }).ok()
-    }
-
-    fn identity(&self, label: &str) -> LogIdentity {
-        LogIdentity { directory: label.to_owned(), uid: self.uid(label) }
-    }
-
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
     fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
         use StorageError::{BadMerge, Damaged, MissingSegment};
@@ -246,7 +132,7 @@ impl Cluster {
         self.hurry_election();
 
         // The directory counts as created only now that all logs hold the first topology.
-        self.simulation.dir.directory.finish_creation()?;
+        self.world.dir.directory.finish_creation()?;
         Ok(self.dir.directory.set_has_nodes(given > 0)?)
     }
 
@@ -260,12 +146,12 @@ impl Cluster {
         record.voters = founding_voters(members);
         record.members = members.to_vec();
 
-        let empty = std::mem::replace(&mut self.simulation.topology, Arc::new(Topology::new(record)));
+        let empty = std::mem::replace(&mut self.world.topology, Arc::new(Topology::new(record)));
         for member in members {
             let topology = Arc::clone(&self.topology);
             if let Err(error) = self.create_node(member, topology, None) {
                 // The ring must not name a node that does not exist.
-                self.simulation.topology = empty;
+                self.world.topology = empty;
                 return Err(error);
             }
         }
@@ -286,7 +172,7 @@ impl Cluster {
         // The files of the last node stay as long as FORMAT says that there is one.
         if self.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
             for label in &scan.leftovers {
-                if let Err(why) = self.simulation.dir.remove(label) {
+                if let Err(why) = self.world.dir.remove(label) {
                     report.notes.push(files_remain(label, &why));
                 }
             }
@@ -373,10 +259,10 @@ impl Cluster {
         let Some(newest) = &scan.newest else { return Ok(()) };
 
         // Time resumes after the newest record, so that no version is issued twice.
-        self.simulation.now = self.now.max(scan.time.plus(Time(1)));
-        self.simulation.config.replicas = newest.record().copies;
-        self.simulation.config.vnodes = newest.record().vnodes;
-        self.simulation.topology = Arc::clone(newest);
+        self.world.now = self.now.max(scan.time.plus(Time(1)));
+        self.world.config.replicas = newest.record().copies;
+        self.world.config.vnodes = newest.record().vnodes;
+        self.world.topology = Arc::clone(newest);
 
         let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
@@ -417,11 +303,11 @@ impl Cluster {
 
     /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
     fn recover_ack_history(&mut self) -> Result<(), Error> {
-        let Cluster { simulation, checkers, .. } = self;
-        for &id in simulation.nodes.keys() {
-            simulation.each_version(id, &mut |key, entry| {
-                let replicas = simulation.topology.replicas(key.token()).as_slice();
-                let mut running = replicas.iter().filter_map(|id| simulation.process(*id));
+        let Cluster { world, checkers, .. } = self;
+        for &id in world.nodes.keys() {
+            world.each_version(id, &mut |key, entry| {
+                let replicas = world.topology.replicas(key.token()).as_slice();
+                let mut running = replicas.iter().filter_map(|id| world.process(*id));
                 let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
                 checkers.acks.on_recovered(&key, &entry, id, replicas, is_deleted);
             })?;
@@ -457,11 +343,6 @@ impl Cluster {
     pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
-}
-
-/// Returns the id of a cluster that has no real directory.
-fn uid_of_seed(seed: u64) -> u64 {
-    RngStreams::new(seed).number("cluster")
 }
 
 fn missing_log(label: &str) -> StorageError {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, NodeId, Simulation};
+use super::{Cluster, NodeId, World};
 use crate::api::{
     CopyState, Error, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
 };
@@ -12,7 +12,7 @@ use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::types::{Entry, Key, Token, TokenRange, Value, Version};
 
-/// The most keys that [`Simulation::each_version`] reads at once.
+/// The most keys that [`World::each_version`] reads at once.
 const PAGE_KEYS: usize = 1_000;
 /// The most bytes that it reads at once.
 const PAGE_BYTES: usize = 1 << 20;
@@ -82,7 +82,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns the current ring: each member's share, and every token. O(tokens).
     pub fn ring(&self) -> RingReport {
         RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())

@@ -155,11 +155,11 @@ impl Cluster {
         self.clients.counts.issued += 1;
         self.note(TraceEvent { what, key: Some(key.clone()), number: id.0, ..self.event_at(coordinator, "start") });
         let value = if let ClientOp::Put { value, .. } = &op { value.as_ref() } else { None };
-        self.record(|recorder, simulation| recorder.on_start(simulation, id, coordinator, (what, &key, value), level));
+        self.record(|recorder, world| recorder.on_start(world, id, coordinator, (what, &key, value), level));
 
         let is_foreign = options.via.is_some() && !self.topology.is_replica(coordinator, key.token());
         self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
-        self.checkers.on_request(&self.simulation, id, &key, level);
+        self.checkers.on_request(&self.world, id, &key, level);
 
         let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let request = ClientRequest { key, op, level, deadline: self.monotonic().plus(self.config.timeout) };
@@ -215,7 +215,7 @@ impl Cluster {
         if let Some(ttl) = client.ttl
             && let ClientOp::Put { expires, .. } = &mut client.request.op
         {
-            *expires = Some(self.simulation.clients_now_at(client.coordinator).plus(ttl));
+            *expires = Some(self.world.clients_now_at(client.coordinator).plus(ttl));
         }
 
         let coordinator = client.coordinator;
@@ -227,7 +227,7 @@ impl Cluster {
 
     /// Records the version that a coordinator has given to a write.
     pub(super) fn on_version(&mut self, node: NodeId, id: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
-        self.simulation.newest = self.newest.max(entry.version);
+        self.world.newest = self.newest.max(entry.version);
         self.check_new_version(node, key, entry.version);
 
         // The history trusts the node for the version only: the value comes from the client.
@@ -244,7 +244,7 @@ impl Cluster {
         }
         let holds = |node, version| self.held_of(node, key).is_some_and(|(held, _)| held >= version);
         let start = self.checkers.acks.start_write(key, replicas, self.now, holds);
-        if let Some(process) = self.simulation.process_mut(node) {
+        if let Some(process) = self.world.process_mut(node) {
             process.write_starts.insert(id, start);
         }
     }
@@ -253,10 +253,10 @@ impl Cluster {
     pub(super) fn on_outcome(&mut self, node: NodeId, answer: &ClientAnswer) {
         match &answer.outcome {
             Ok(Outcome::Stored { .. }) => {
-                self.checkers.on_acknowledged(&self.simulation, node, answer);
+                self.checkers.on_acknowledged(&self.world, node, answer);
                 let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
                 self.checkers.hit(Probe::ExactQuorum, u64::from(is_exact));
-                self.checkers.on_stored(&self.simulation, node, answer);
+                self.checkers.on_stored(&self.world, node, answer);
             }
             Ok(Outcome::Found { .. }) => self.checkers.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
             Ok(Outcome::Failed(_)) => self.check_failed_put(node, answer),
@@ -267,8 +267,8 @@ impl Cluster {
         // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
         let Some(client) = self.clients.open.get(&answer.operation) else { return };
         let started = client.started;
-        self.checkers.check_available(&self.simulation, node, answer, (started, client.epoch));
-        self.checkers.check_not_hidden(&self.simulation, node, answer, started);
+        self.checkers.check_available(&self.world, node, answer, (started, client.epoch));
+        self.checkers.check_not_hidden(&self.world, node, answer, started);
 
         let report = match &answer.outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
@@ -302,15 +302,15 @@ impl Cluster {
     /// Enters an acknowledged or indeterminate write in the ack history.
     fn record_write(&mut self, node: NodeId, answer: &ClientAnswer) {
         let Some(entry) = &answer.written else { return };
-        let Some(process) = self.simulation.process_mut(node) else { return };
+        let Some(process) = self.world.process_mut(node) else { return };
         let Some(start) = process.write_starts.remove(&answer.operation) else { return };
 
         let key = &answer.key;
-        let now = self.simulation.now;
+        let now = self.world.now;
         match &answer.outcome {
             Ok(Outcome::Stored { newer, .. }) => {
                 // A node that confirmed as a future owner drops its copy if that ring change has aborted.
-                let holds = |node: &NodeId| self.simulation.keeps_confirmed(*node, key);
+                let holds = |node: &NodeId| self.world.keeps_confirmed(*node, key);
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
                 let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
                 write.guarantee = Some((answer.planned.epoch, answer.level));
@@ -328,11 +328,11 @@ impl Cluster {
         let version = entry.map(|entry| entry.version);
 
         if let Some(entry) = entry {
-            self.checkers.acks.on_read(key, entry, self.simulation.latest_clock());
+            self.checkers.acks.on_read(key, entry, self.world.latest_clock());
         }
-        self.checkers.on_found(&self.simulation, answer.operation, node, key, version);
+        self.checkers.on_found(&self.world, answer.operation, node, key, version);
         if let Some(version) = version {
-            self.checkers.on_returned(&self.simulation, node, answer, version);
+            self.checkers.on_returned(&self.world, node, answer, version);
         }
 
         // A conflict is reported only once, so it must go to a report that a person sees.
@@ -371,8 +371,8 @@ impl Cluster {
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
     pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
         for (id, started) in self.clients.of(node) {
-            let deadline = started.plus(self.simulation.config.timeout);
-            self.queue.schedule(deadline.max(self.simulation.now), SimEvent::ClientTimeout(id));
+            let deadline = started.plus(self.world.config.timeout);
+            self.queue.schedule(deadline.max(self.world.now), SimEvent::ClientTimeout(id));
         }
     }
 
@@ -414,11 +414,11 @@ impl Cluster {
         };
         *count += 1;
 
-        self.checkers.on_answered(&self.simulation, id, coordinator, took);
+        self.checkers.on_answered(&self.world, id, coordinator, took);
         self.clients.metrics.ended(Some(coordinator), kind_of(&op), status, took);
         if let Some(recorder) = &mut self.recorder {
-            recorder.on_end(&self.simulation, id, &key, what, &answer);
-            recorder.on_losses(&self.simulation, id, &self.checkers.acks);
+            recorder.on_end(&self.world, id, &key, what, &answer);
+            recorder.on_losses(&self.world, id, &self.checkers.acks);
         }
         self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.event_at(coordinator, "answer") });
 

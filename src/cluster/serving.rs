@@ -31,7 +31,7 @@ pub(crate) struct QuickStats {
 impl Cluster {
     /// Switches to the mode that this module describes.
     pub(crate) fn serve_exclusively(&mut self) {
-        self.simulation.is_served = true;
+        self.world.is_served = true;
         self.checkers.acks.limit_memory();
     }
 
@@ -51,7 +51,7 @@ impl Cluster {
             return self.step();
         }
 
-        self.simulation.now = self.now.max(until);
+        self.world.now = self.now.max(until);
         self.log_clock();
         false
     }

@@ -163,13 +163,13 @@ impl Cluster {
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
             // Each client finds at its next turn that its time is over.
-            clients.options.duration = self.simulation.now.since(clients.started);
+            clients.options.duration = self.world.now.since(clients.started);
         }
     }
 
     /// Sends one client's next request, or ends the client.
     pub(super) fn on_client_turn(&mut self) {
-        let now = self.simulation.now;
+        let now = self.world.now;
         let Some(clients) = &mut self.workload.running else { return };
         if now.since(clients.started) >= clients.options.duration {
             clients.active -= 1;
@@ -186,13 +186,13 @@ impl Cluster {
         let key = format!("client:{}", clients.rng.below(KEYS));
         let is_read = clients.rng.unit() < clients.options.reads;
 
-        let mut serving = self.simulation.ids_where(|_, host| host.is_serving() && !host.is_retiring);
-        serving.retain(|node| !self.simulation.is_known_to_hang(*node));
+        let mut serving = self.world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
+        serving.retain(|node| !self.world.is_known_to_hang(*node));
         let index = clients.rng.below(serving.len().max(1) as u64) as usize;
         // If the list is empty, the request names no coordinator, and the cluster chooses one or refuses it.
         let node = serving.get(index).copied();
-        let travel = node.map_or(Time(0), |node| self.simulation.network.round_trip(node, &mut clients.rng));
-        let via = node.map(|node| self.simulation.label(node));
+        let travel = node.map_or(Time(0), |node| self.world.network.round_trip(node, &mut clients.rng));
+        let via = node.map(|node| self.world.label(node));
         let options = RequestOptions { level: clients.options.level, via, ttl: None };
 
         let (due, started) = if is_read {
@@ -216,7 +216,7 @@ impl Cluster {
 
     /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
     pub(super) fn on_workload_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, took: Time) -> bool {
-        let now = self.simulation.now;
+        let now = self.world.now;
         let Some(clients) = &mut self.workload.running else { return false };
         let Some(WorkloadOp { is_read, due, travel }) = clients.waiting.remove(&id) else { return false };
 

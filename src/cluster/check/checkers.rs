@@ -17,11 +17,11 @@ use std::sync::Arc;
 use super::ack_history::{AckHistory, MAX_FINDINGS};
 use super::observer::Observer;
 use crate::api::CheckReport;
-use crate::cluster::Simulation;
+use crate::cluster::World;
 use crate::cluster::check::rules::Finding;
 use crate::cluster::check::rules::election::VoterPromises;
 use crate::cluster::check::rules::values::ValueChecker;
-use crate::cluster::host::HostProcess;
+use crate::cluster::world::host::HostProcess;
 use crate::node::Replica;
 use crate::protocol::agent::Agent;
 use crate::protocol::election::HardState;
@@ -49,15 +49,15 @@ pub(in crate::cluster) struct Checkers {
 pub(in crate::cluster) struct ViolationLog(pub Vec<(Time, String)>);
 
 impl ViolationLog {
-    pub fn report(&mut self, sim: &Simulation, findings: impl IntoIterator<Item = Finding>) {
+    pub fn report(&mut self, world: &World, findings: impl IntoIterator<Item = Finding>) {
         let room = MAX_FINDINGS - self.0.len();
         for finding in findings.into_iter().take(room) {
-            self.0.push((sim.now, finding.describe(|node| sim.label(node))));
+            self.0.push((world.now, finding.describe(|node| world.label(node))));
         }
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns the nodes that are up, each with its label.
     pub(in crate::cluster) fn running(&self) -> impl Iterator<Item = (NodeId, &str, &HostProcess)> {
         self.nodes.iter().filter_map(|(id, host)| Some((*id, &*host.label, host.process.as_ref()?)))

@@ -9,7 +9,7 @@ use crate::cluster::check::observer::{believed, is_removed, voter_state};
 use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
 use crate::cluster::check::rules::moves::wrong_step;
 use crate::cluster::check::rules::{Finding, election};
-use crate::cluster::{Cluster, Simulation};
+use crate::cluster::{Cluster, World};
 use crate::storage::store::Store;
 
 impl Cluster {
@@ -79,7 +79,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// ELECT-1 to ELECT-3: checks the leaders, and the promises in the logs of the running nodes.
     fn check_elections(&self, report: &mut CheckReport) {
         let voters = &self.topology.record().voters;

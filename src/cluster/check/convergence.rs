@@ -1,7 +1,7 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
 use crate::cluster::check::rules::shown;
-use crate::cluster::{Cluster, Simulation};
+use crate::cluster::{Cluster, World};
 use crate::ring::topology::TopologyRecord;
 use crate::storage::store::Store;
 use crate::types::{Entry, Key, NodeId, TokenRange, Version};
@@ -30,7 +30,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
     /// topology that one of them may still use.
     pub fn has_quorum_without(&self, absent: &[String]) -> bool {

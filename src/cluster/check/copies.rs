@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
 use crate::cluster::check::rules::{is_majority, needed, shortfall, shown};
-use crate::cluster::{Cluster, Simulation};
+use crate::cluster::{Cluster, World};
 use crate::node::Replica;
 use crate::ring::Ring;
 use crate::ring::topology::Stage;
@@ -14,7 +14,7 @@ use crate::types::{Key, Level, NodeId, Version};
 
 /// The copies of every key on the readable nodes.
 struct CopyCensus<'a> {
-    sim: &'a Simulation,
+    world: &'a World,
     acks: &'a AckHistory,
     held: BTreeMap<Key, Vec<(NodeId, Version)>>,
     /// The nodes that are down, or whose log has failed. They may hold anything.
@@ -23,11 +23,11 @@ struct CopyCensus<'a> {
 
 impl Cluster {
     pub(super) fn check_copies(&self, report: &mut CheckReport) {
-        let sim = &self.simulation;
+        let world = &self.world;
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
         let unreadable = self.nodes.keys().copied().filter(|id| !self.is_readable(*id)).collect();
-        let mut census = CopyCensus { sim, acks, held: BTreeMap::new(), unreadable };
+        let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
 
         // KV-4 covers the values that reads have returned, and those that are stored.
         let mut values = acks.reads;
@@ -44,7 +44,7 @@ impl Cluster {
                 if entry.version <= cleared_before {
                     report.violations.push(format!("KV-7 {label} holds {} from before a clear", shown(&key)));
                 }
-                if !acks.is_written(&key, &entry, sim.latest_clock()) {
+                if !acks.is_written(&key, &entry, world.latest_clock()) {
                     unwritten.push(format!("KV-4 {} with a value or expiry that nobody wrote", copy()));
                 }
                 census.held.entry(key).or_default().push((id, entry.version));
@@ -100,40 +100,40 @@ impl CopyCensus<'_> {
 
     /// Returns the replicas of a key that can be read.
     fn readable(&self, key: &Key) -> impl Iterator<Item = NodeId> {
-        self.sim.topology.replicas(key.token()).as_slice().iter().copied().filter(|id| !self.unreadable.contains(id))
+        self.world.topology.replicas(key.token()).as_slice().iter().copied().filter(|id| !self.unreadable.contains(id))
     }
 
     /// MOVE-6: checks that nodes hold only keys of which they are replicas.
     fn check_orphans(&self, report: &mut CheckReport) {
-        let sim = self.sim;
+        let world = self.world;
         // A node keeps what it could not hand over: because a receiver is down, or because it missed the end of a change.
-        let is_any_down = sim.processes().count() < sim.nodes.len();
+        let is_any_down = world.processes().count() < world.nodes.len();
         let is_behind =
-            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < sim.topology.epoch();
+            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch();
 
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
         let copies = self.held.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
         let results = copies.map(|(key, id)| {
-            if sim.topology.is_replica(id, key.token()) {
+            if world.topology.is_replica(id, key.token()) {
                 None
-            } else if is_any_down || sim.process(id).is_some_and(|process| is_behind(process.replica())) {
+            } else if is_any_down || world.process(id).is_some_and(|process| is_behind(process.replica())) {
                 *pending.entry(id).or_default() += 1;
                 None
             } else {
-                Some(format!("MOVE-6 {} holds {}, which it does not own", sim.label(id), shown(key)))
+                Some(format!("MOVE-6 {} holds {}, which it does not own", world.label(id), shown(key)))
             }
         });
         report.add_each("MOVE-6 (no orphans)", results);
 
         for (id, keys) in pending {
             let noun = if keys == 1 { "key" } else { "keys" };
-            report.notes.push(format!("{} still has to hand over {keys} {noun}", sim.label(id)));
+            report.notes.push(format!("{} still has to hand over {keys} {noun}", world.label(id)));
         }
     }
 
     /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all.
     fn check_count(&self, key: &Key, write: &AckedWrite) -> Option<String> {
-        let replicas = self.sim.topology.replicas(key.token());
+        let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
@@ -152,29 +152,29 @@ impl CopyCensus<'_> {
 
     /// KV-7: checks that no quorum could return a value from before a delete.
     fn check_deleted(&self, key: &Key, deleted: Version) -> Option<String> {
-        let sim = self.sim;
-        let is_stale = |id: &NodeId| !sim.is_recovering(*id) && self.version(*id, key) < Some(deleted);
+        let world = self.world;
+        let is_stale = |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
         let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
-        if stale.len() < Level::Quorum.need(sim.topology.replicas(key.token()).len()) {
+        if stale.len() < Level::Quorum.need(world.topology.replicas(key.token()).len()) {
             return None;
         }
 
         // The stale replicas are a quorum. That does harm only if one of them still shows a value.
-        let entry = |id| sim.store(id)?.peek(key).ok()?;
-        let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(sim.now).is_some());
+        let entry = |id| world.store(id)?.peek(key).ok()?;
+        let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some());
         let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
-        Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), sim.label(id)))
+        Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), world.label(id)))
     }
 
     /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands for it. That floor hides
     /// the old copy from every read that asks both, and refuses it in a hand-off.
     fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
         let has_floor = |other| {
-            let lookup = self.sim.store(other).and_then(|store| store.version(store.epoch(), key).ok());
+            let lookup = self.world.store(other).and_then(|store| store.version(store.epoch(), key).ok());
             lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
         };
         // A former owner never got the delete. It has the old copy again if damage has taken its discard from the log.
-        let is_former_owner = !self.sim.topology.is_replica(node, key.token());
+        let is_former_owner = !self.world.topology.is_replica(node, key.token());
         (is_former_owner || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
     }
 
@@ -189,12 +189,12 @@ impl CopyCensus<'_> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;
         let name = shown(key);
-        let old = self.sim.topology.ring().owners(key.token());
+        let old = self.world.topology.ring().owners(key.token());
         let new = next.owners(key.token());
         let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed.contains(node)).is_none();
 
         // Writes go to both rings during the first three epochs of a change.
-        let into_change = epoch.0.checked_sub(self.sim.topology.first_epoch().0);
+        let into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
         if matches!(into_change, Some(0..3)) && !(is_confirmed(level, old) && is_confirmed(level, new)) {
             return Some(format!(
                 "MOVE-1 {name}: version {version} was acknowledged by too few replicas of the old or the new ring"
@@ -227,7 +227,7 @@ impl CopyCensus<'_> {
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
     fn check_acknowledged(&self, report: &mut CheckReport) {
-        let sim = self.sim;
+        let world = self.world;
         let mut unseen = 0_u64;
         let mut destroyed = 0_u64;
         let results = self.acks.acked().map(|(key, write)| {
@@ -235,17 +235,17 @@ impl CopyCensus<'_> {
             let newest = self.copies(key).map(|(_, version)| version).max();
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
             let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
-            if newest >= Some(version) || (is_purged() && self.acks.get(key)?.may_be_gone(sim.latest_clock())) {
+            if newest >= Some(version) || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock())) {
                 return None;
             }
 
-            let may_hold = |id: &NodeId| write.confirmed.contains(*id) || sim.topology.is_replica(*id, key.token());
+            let may_hold = |id: &NodeId| write.confirmed.contains(*id) || world.topology.is_replica(*id, key.token());
             if self.unreadable.iter().any(may_hold) {
                 unseen += 1;
             } else if self.acks.is_destroyed(key, write) {
                 destroyed += 1;
             } else {
-                let holders = sim.labels_of(write.confirmed.as_slice()).join(" ");
+                let holders = world.labels_of(write.confirmed.as_slice()).join(" ");
                 return Some(format!(
                     "KV-1 {}: acknowledged version {version} is lost (it was on {holders})",
                     shown(key)

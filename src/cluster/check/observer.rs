@@ -16,8 +16,8 @@ use crate::cluster::check::rules::Finding;
 use crate::cluster::check::rules::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
 use crate::cluster::check::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
 use crate::cluster::check::rules::moves::RebalanceChecker;
-use crate::cluster::event::SimEvent;
-use crate::cluster::{Checkers, Cluster, NodeId, OPERATOR, Probe, Simulation};
+use crate::cluster::world::event::SimEvent;
+use crate::cluster::{Checkers, Cluster, NodeId, OPERATOR, Probe, World};
 use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
@@ -77,7 +77,7 @@ impl Cluster {
             }
             observer
         });
-        self.checkers.on_faults_changed(&self.simulation);
+        self.checkers.on_faults_changed(&self.world);
     }
 
     /// Returns the first violation that was found as it happened, with its time.
@@ -93,23 +93,23 @@ impl Cluster {
 
 impl Checkers {
     /// Checks a message that is given to the network.
-    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) {
+    pub fn on_send(&mut self, world: &World, envelope: &Envelope) {
         let (Some(observer), Body::Agent(message)) = (&mut self.observer, &envelope.body) else { return };
         let findings = match message {
-            AgentMessage::Gossip { .. } => observer.check_incarnation(sim, envelope.from),
-            AgentMessage::Election(message) => observer.check_promise(sim, envelope, message),
+            AgentMessage::Gossip { .. } => observer.check_incarnation(world, envelope.from),
+            AgentMessage::Election(message) => observer.check_promise(world, envelope, message),
             AgentMessage::Fetch | AgentMessage::Topology(_) => None,
         };
-        self.violations.report(sim, findings.unwrap_or_default());
+        self.violations.report(world, findings.unwrap_or_default());
     }
 
     /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
-    pub fn on_too_long(&mut self, sim: &Simulation, envelope: &Envelope) {
+    pub fn on_too_long(&mut self, world: &World, envelope: &Envelope) {
         let name = envelope.name();
         let bytes = envelope.body.data_bytes();
-        let limit = sim.config.limits.frame_bytes;
+        let limit = world.config.limits.frame_bytes;
         let what = format!("sends '{name}' with {bytes} bytes of keys and values, but the frame limit is {limit}");
-        self.violations.report(sim, [Finding::new("AV-2", &[envelope.from], what)]);
+        self.violations.report(world, [Finding::new("AV-2", &[envelope.from], what)]);
     }
 
     /// Notes a new node. Its id may have belonged to a node that never joined.
@@ -120,20 +120,20 @@ impl Checkers {
     }
 
     /// Checks a node that considers itself elected.
-    pub fn on_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
+    pub fn on_elected(&mut self, world: &World, node: NodeId, term: u64) {
         let Some(observer) = &mut self.observer else { return };
-        self.violations.report(sim, observer.elections.on_elected(node, term, &sim.topology.record().voters));
+        self.violations.report(world, observer.elections.on_elected(node, term, &world.topology.record().voters));
     }
 
     /// Checks a topology that `node` knows to be committed.
-    pub fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
+    pub fn on_committed(&mut self, world: &World, node: NodeId, topology: &Topology) {
         let Some(observer) = &mut self.observer else { return };
         let record = topology.record();
         observer.floor = observer.floor.max(Some(record.cleared_before));
 
         // This has to be asked before `on_agreed` adds the topology to the chain.
         let is_new = observer.moves.record(record.epoch) != Some(record);
-        self.violations.report(sim, observer.moves.on_agreed(node, record));
+        self.violations.report(world, observer.moves.on_agreed(node, record));
 
         // A topology from the operator appoints voters, and declares the former ones dead.
         if node == OPERATOR {
@@ -142,73 +142,74 @@ impl Checkers {
             observer.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
         }
         if is_new {
-            self.violations.report(sim, observer.on_stage(sim, &self.acks, topology));
+            self.violations.report(world, observer.on_stage(world, &self.acks, topology));
         }
     }
 
     /// Returns the state that [`Checkers::after_message`] needs, if this message is checked.
     pub fn before_message(
         &self,
-        sim: &Simulation,
+        world: &World,
         node: NodeId,
         message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
         // Only the observer checks messages.
         self.observer.as_ref()?;
-        let agent = sim.agent(node)?;
+        let agent = world.agent(node)?;
         let AgentMessage::Election(message) = message else {
-            return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(sim, agent)));
+            return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
         };
         let is_from_leader = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
         Some(StateBefore::Election { term: message.term(), is_from_leader, state: voter_state(agent) })
     }
 
     /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
-    pub fn after_message(&mut self, sim: &Simulation, node: NodeId, before: Option<StateBefore>) {
+    pub fn after_message(&mut self, world: &World, node: NodeId, before: Option<StateBefore>) {
         let (Some(before), Some(observer)) = (before, &mut self.observer) else { return };
-        let Some(agent) = sim.agent(node) else { return };
+        let Some(agent) = world.agent(node) else { return };
         match before {
             StateBefore::Election { term, is_from_leader, state } => {
-                self.violations.report(sim, observer.elections.on_message(node, term, &state, &voter_state(agent)));
+                self.violations.report(world, observer.elections.on_message(node, term, &state, &voter_state(agent)));
                 self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
             }
             StateBefore::DamagedGossip(state) => {
-                self.violations.report(sim, observer.memberships.on_damaged(node, &state, &gossip_state(sim, agent)));
+                self.violations
+                    .report(world, observer.memberships.on_damaged(node, &state, &gossip_state(world, agent)));
             }
         }
     }
 
     /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
-    pub fn after_event(&mut self, sim: &Simulation, node: NodeId, involves_agent: bool) {
+    pub fn after_event(&mut self, world: &World, node: NodeId, involves_agent: bool) {
         let Some(observer) = &mut self.observer else { return };
-        self.violations.report(sim, observer.check_epoch(sim, node));
+        self.violations.report(world, observer.check_epoch(world, node));
         if !involves_agent {
             return;
         }
 
-        let electing = sim.electing();
+        let electing = world.electing();
         if !electing.is_empty() {
-            self.violations.report(sim, check_elected(electing, sim.leaders().count()));
+            self.violations.report(world, check_elected(electing, world.leaders().count()));
         }
 
-        let Some(agent) = sim.agent(node) else { return };
-        let view = believed(agent, sim.monotonic());
+        let Some(agent) = world.agent(node) else { return };
+        let view = believed(agent, world.monotonic());
         let epoch = observer.epochs.get(&node).copied();
         // A view that has not changed is checked again now and then, since the truth changes with time alone.
-        let recent = observer.checked_views.get(&node).filter(|(at, ..)| !sim.has_passed(*at, RECHECK_INTERVAL));
+        let recent = observer.checked_views.get(&node).filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
         if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
-            self.violations.report(sim, observer.check_beliefs(sim, node, &view));
-            observer.checked_views.insert(node, (sim.now, epoch, view));
+            self.violations.report(world, observer.check_beliefs(world, node, &view));
+            observer.checked_views.insert(node, (world.now, epoch, view));
         }
     }
 }
 
 impl Observer {
     /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
-    fn check_promise(&mut self, sim: &Simulation, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
+    fn check_promise(&mut self, world: &World, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
         let from = sent.from;
-        let on_disk = || sim.promises_on_disk(from);
+        let on_disk = || world.promises_on_disk(from);
         Some(match *message {
             ElectionMessage::VoteAnswer { term, granted: true } => {
                 self.elections.on_vote(from, sent.to, term, on_disk()?)
@@ -232,8 +233,8 @@ impl Observer {
     }
 
     /// MEM-3: checks the incarnation that a node gossips. Returns `None` if it was checked before.
-    fn check_incarnation(&mut self, sim: &Simulation, node: NodeId) -> Option<Vec<Finding>> {
-        let process = sim.process(node)?;
+    fn check_incarnation(&mut self, world: &World, node: NodeId) -> Option<Vec<Finding>> {
+        let process = world.process(node)?;
         let incarnation = process.agent().membership().incarnation();
         if self.memberships.has_announced(node, process.started, incarnation) {
             return None;
@@ -242,28 +243,28 @@ impl Observer {
         let mut findings = Vec::from_iter(self.memberships.on_announced(node, process.started, incarnation));
         // Checking the node's belief about itself shows whether the incarnation is on its disk.
         let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
-        findings.extend(self.check_beliefs(sim, node, &[own]));
+        findings.extend(self.check_beliefs(world, node, &[own]));
         Some(findings)
     }
 
     /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
-    fn check_beliefs(&mut self, sim: &Simulation, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
+    fn check_beliefs(&mut self, world: &World, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
         for &MemberBelief { node, incarnation, .. } in view {
             if incarnation > self.memberships.durable(node) {
-                self.memberships.on_disk(node, sim.incarnation_on_disk(node).unwrap_or_default());
+                self.memberships.on_disk(node, world.incarnation_on_disk(node).unwrap_or_default());
             }
         }
 
-        let adopted = sim.topology_at(owner);
+        let adopted = world.topology_at(owner);
         let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
-        let is_well = |node| sim.is_well(owner, node);
-        let is_gone = |node| sim.is_gone(owner, node);
+        let is_well = |node| world.is_well(owner, node);
+        let is_gone = |node| world.is_gone(owner, node);
         self.memberships.on_view(owner, view, &GroundTruth { is_removed, is_well, is_gone })
     }
 
     /// RING-7: checks that a node adopts only committed topologies.
-    fn check_epoch(&mut self, sim: &Simulation, node: NodeId) -> Option<Finding> {
-        let replica = sim.process(node)?.replica();
+    fn check_epoch(&mut self, world: &World, node: NodeId) -> Option<Finding> {
+        let replica = world.process(node)?.replica();
         let epoch = replica.topology_epoch();
         // An epoch from before the observer was turned on has no record to compare with.
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
@@ -273,7 +274,7 @@ impl Observer {
     }
 }
 
-impl Simulation {
+impl World {
     /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
     pub(in crate::cluster) fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
         let is_long_ago = |since| self.has_passed(since, self.belief_bound());
@@ -377,12 +378,12 @@ pub(in crate::cluster) fn voter_state(agent: &Agent) -> VoterState {
     VoterState { promised, leader: (election.leader(), election.is_leader()), committed: election.committed().epoch() }
 }
 
-fn gossip_state(sim: &Simulation, agent: &Agent) -> GossipState {
-    let beliefs = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
+fn gossip_state(world: &World, agent: &Agent) -> GossipState {
+    let beliefs = (agent.view(world.monotonic()), agent.election().leader(), agent.election().term());
     (beliefs, agent.membership().dropped())
 }
 
-/// The time after which an unchanged view is checked again. It is short beside [`Simulation::belief_bound`].
+/// The time after which an unchanged view is checked again. It is short beside [`World::belief_bound`].
 const RECHECK_INTERVAL: Time = Time(50_000);
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Checkers, Cluster, NodeId, Simulation};
+use crate::cluster::{Checkers, Cluster, NodeId, World};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::ring::topology::Stage;
@@ -117,10 +117,10 @@ impl Checkers {
     }
 
     /// Counts the situation in which the process of `node` is about to die.
-    pub fn probe_crash(&mut self, sim: &Simulation, node: NodeId) {
-        let Some(process) = sim.process(node) else { return };
+    pub fn probe_crash(&mut self, world: &World, node: NodeId) {
+        let Some(process) = world.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
-        match sim.topology.stage() {
+        match world.topology.stage() {
             Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),
             Some(Stage::Copying) => self.hit(Probe::CrashAtCopying, 1),
             Some(Stage::ReadBoth) => self.hit(Probe::CrashAtReading, 1),

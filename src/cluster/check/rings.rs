@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::api::CheckReport;
-use crate::cluster::{Cluster, Simulation};
+use crate::cluster::{Cluster, World};
 use crate::ring::{Member, Ring, naive::NaiveRing};
 use crate::types::{Token, TokenRange};
 
 impl Cluster {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
-        let sim = &self.simulation;
+        let world = &self.world;
         let cached = &mut self.checkers.checked_ring;
-        cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &sim.topology));
-        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&sim.topology), sim.check_ring()));
+        cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
+        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), world.check_ring()));
 
         report.checked.extend(&ring.checked);
         report.violations.extend_from_slice(&ring.violations);
@@ -43,7 +43,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     fn check_ring(&self) -> CheckReport {
         let ring = self.topology.ring();
         let record = self.topology.record();

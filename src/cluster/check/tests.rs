@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::*;
 use crate::api::{HealScope, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
-use crate::cluster::network::Traffic;
 use crate::cluster::record::metrics::{OpStatus, OperationKind};
+use crate::cluster::world::network::Traffic;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::message::Request;
@@ -155,7 +155,7 @@ fn detects_ring_mismatch() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
-    cluster.simulation.topology = Arc::new(Topology::new(record));
+    cluster.world.topology = Arc::new(Topology::new(record));
     let found = found(&mut cluster);
     assert!(found.contains(&"RING-7".to_owned()) && found.contains(&"MOVE-6".to_owned()), "{found:?}");
 }
@@ -163,13 +163,13 @@ fn detects_ring_mismatch() {
 #[test]
 fn detects_inconsistent_counters() {
     let mut cluster = cluster();
-    cluster.simulation.network.send(NodeId(1), NodeId(2), Traffic::Data);
+    cluster.world.network.send(NodeId(1), NodeId(2), Traffic::Data);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that is nowhere");
     let mut cluster = self::cluster();
-    cluster.simulation.network.arrived(true);
+    cluster.world.network.arrived(true);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that was never sent");
     let mut cluster = self::cluster();
-    cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
+    cluster.world.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
     cluster.clients.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
@@ -280,7 +280,7 @@ fn detects_forgotten_hard_state() {
     }
     assert_eq!(found(&mut cluster), ["ELECT-1"], "nobody's disk knows of the leader's term");
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
-        cluster.simulation.nodes.get_mut(&id).unwrap().has_lost_unnoticed = true;
+        cluster.world.nodes.get_mut(&id).unwrap().has_lost_unnoticed = true;
     }
     assert_eq!(
         found(&mut cluster),
@@ -292,16 +292,16 @@ fn detects_forgotten_hard_state() {
 #[test]
 fn detects_live_node_marked_dead() {
     let mut cluster = cluster();
-    let process = cluster.simulation.nodes.get_mut(&NodeId(3)).unwrap().process.take();
+    let process = cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process.take();
     cluster.advance(Time(60_000_000));
-    cluster.simulation.nodes.get_mut(&NodeId(3)).unwrap().process = process;
+    cluster.world.nodes.get_mut(&NodeId(3)).unwrap().process = process;
     assert!(found(&mut cluster).contains(&"MEM-2".to_owned()));
 }
 
 #[test]
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
-    cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
+    cluster.world.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
     assert_eq!(found(&mut cluster), ["MEM-5"]);
 }
 
@@ -311,7 +311,7 @@ fn detects_ring_change_without_stages() {
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
     record.members.pop();
-    cluster.simulation.topology = Arc::new(Topology::new(record));
+    cluster.world.topology = Arc::new(Topology::new(record));
     assert!(found(&mut cluster).contains(&"MOVE-4".to_owned()));
 }
 
@@ -413,7 +413,7 @@ fn detects_skew_loss_without_skew() {
     }
     assert!(cluster.checkers.acks.lost_to_skew.count > 0);
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
-    cluster.simulation.faults.skew_range = (0, 0);
+    cluster.world.faults.skew_range = (0, 0);
     assert_eq!(found(&mut cluster), ["KV-10"]);
 }
 
@@ -423,7 +423,7 @@ fn detects_misdirected_and_miscounted_hints() {
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
     let now = cluster.now;
-    cluster.simulation.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
+    cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
     assert_eq!(found(&mut cluster), ["HINT-2"]);
     cluster.clients.hints_of_gone.created += 1;
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);

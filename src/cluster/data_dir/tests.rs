@@ -1,7 +1,8 @@
 //! FORMAT records whether the cluster has nodes, even after crashes and file loss.
 
 use super::*;
-use crate::storage::disk::{CrashEffect, FaultyDisk};
+use crate::cluster::{Backing, ClusterConfig};
+use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 
 fn config() -> ClusterConfig {
     ClusterConfig { replicas: 2, vnodes: 4, ..ClusterConfig::default() }

@@ -5,8 +5,8 @@
 
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::cluster::change::{REPAIRED, TAKEN_OVER};
-use crate::cluster::event::NO_OPERATION;
 use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::world::event::NO_OPERATION;
 use crate::cluster::{Cluster, NodeId, OperationId};
 use crate::types::Time;
 

@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 
 use crate::api::{Error, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
 use crate::cluster::check::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
-use crate::cluster::{Cluster, NodeId, Simulation};
+use crate::cluster::{Cluster, NodeId, World};
 use crate::protocol::hints::HintCounts;
 use crate::types::{Time, named_enum};
 
@@ -178,7 +178,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     pub(in crate::cluster) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
         let report = |loss: &HiddenWrite| {
             let lost = self.write_summary(&loss.lost);

@@ -21,7 +21,7 @@ use crate::api::{OpReport, WriteSummary};
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::push_bounded;
 use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::{Cluster, OperationId, Simulation};
+use crate::cluster::{Cluster, OperationId, World};
 use crate::protocol::envelope::{Envelope, RequestId};
 use crate::types::{Key, Level, NodeId, Value, Version, escape};
 
@@ -79,9 +79,9 @@ impl Cluster {
     /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
     pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         let position = self.transcript_position() + 1;
-        self.record(|recorder, sim| {
-            recorder.between_commands(sim);
-            let event = TimedEvent { virtual_us: sim.now, sequence: recorder.tape.sequence, event: event() };
+        self.record(|recorder, world| {
+            recorder.between_commands(world);
+            let event = TimedEvent { virtual_us: world.now, sequence: recorder.tape.sequence, event: event() };
             push_bounded(&mut recorder.transcript, (position, event), MAX_TRANSCRIPT);
         });
     }
@@ -104,7 +104,7 @@ impl Cluster {
     pub fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
         let (Some(new), Some(old)) = (&mut self.recorder, &mut original.recorder) else { return };
         new.transcript = std::mem::take(&mut old.transcript);
-        new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.simulation.now);
+        new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.world.now);
         // The replay may have fewer events than the original. No entry may sort after events that are still to come.
         for (_, event) in &mut new.transcript {
             event.sequence = event.sequence.min(new.tape.sequence);
@@ -113,56 +113,56 @@ impl Cluster {
 
     /// Calls `act` if the cluster is recording.
     #[inline]
-    pub(in crate::cluster) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &Simulation) -> T) -> Option<T> {
+    pub(in crate::cluster) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &World) -> T) -> Option<T> {
         // Campaigns do not record, and are some percent slower with this code inside their loop.
         #[cold]
         #[inline(never)]
         fn out_of_line<T>(act: impl FnOnce() -> T) -> T {
             act()
         }
-        self.recorder.as_deref_mut().map(|recorder| out_of_line(|| act(recorder, &self.simulation)))
+        self.recorder.as_deref_mut().map(|recorder| out_of_line(|| act(recorder, &self.world)))
     }
 }
 
 impl Recorder {
-    pub fn between_commands(&mut self, sim: &Simulation) {
+    pub fn between_commands(&mut self, world: &World) {
         self.typed_left = TYPED_PER_COMMAND;
         self.logs.commits_left = COMMITS_PER_COMMAND;
-        self.record_untyped_writes(sim);
-        self.record_state(sim, true);
+        self.record_untyped_writes(world);
+        self.record_state(world, true);
     }
 
     /// Records what a command has changed, before time moves on.
-    pub fn before_event(&mut self, sim: &Simulation) {
+    pub fn before_event(&mut self, world: &World) {
         if self.is_state_stale {
-            self.record_state(sim, false);
+            self.record_state(world, false);
         }
     }
 
-    pub fn after_event(&mut self, sim: &Simulation) {
-        self.record_state(sim, false);
+    pub fn after_event(&mut self, world: &World) {
+        self.record_state(world, false);
     }
 
-    fn record_state(&mut self, sim: &Simulation, is_forced: bool) {
+    fn record_state(&mut self, world: &World, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
-            self.state.record_shape(sim, &mut self.tape);
+            self.state.record_shape(world, &mut self.tape);
         }
         // A mark follows the state that it describes, so that state must not wait for the rate limit.
         let is_forced = is_forced || !self.marks.is_empty();
-        self.state.record_details(sim, &mut self.tape, is_forced);
-        self.logs.record(sim, &mut self.tape, is_forced);
-        self.tape.keep(sim.now, self.marks.drain(..));
+        self.state.record_details(world, &mut self.tape, is_forced);
+        self.logs.record(world, &mut self.tape, is_forced);
+        self.tape.keep(world.now, self.marks.drain(..));
     }
 
-    pub fn on_trace(&mut self, sim: &Simulation, event: &TraceEvent) {
+    pub fn on_trace(&mut self, world: &World, event: &TraceEvent) {
         let (kind, what) = match event.kind {
             "commit" | "upkeep" => {
                 self.is_state_stale |= event.what == "failed";
-                self.logs.on_commit(sim, &mut self.tape);
+                self.logs.on_commit(world, &mut self.tape);
                 self.state.figures_limit.has_changed = true;
                 return;
             }
-            "hint" => return self.on_hint(sim, event),
+            "hint" => return self.on_hint(world, event),
             "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
                 self.state.views_limit.has_changed = true;
                 return;
@@ -175,7 +175,7 @@ impl Recorder {
             "kill" => ("fault", "loses power"),
             "restart" => {
                 if let Some(node) = event.node {
-                    self.record_keys(sim, node, "restart");
+                    self.record_keys(world, node, "restart");
                 }
                 ("heal", "restarts")
             }
@@ -186,25 +186,25 @@ impl Recorder {
         };
 
         self.is_state_stale = true;
-        let label = event.node.map(|node| sim.label(node)).unwrap_or_default();
+        let label = event.node.map(|node| world.label(node)).unwrap_or_default();
         self.marks.push(mark(kind, format!("{label} {what}")));
     }
 
-    fn on_hint(&mut self, sim: &Simulation, event: &TraceEvent) {
+    fn on_hint(&mut self, world: &World, event: &TraceEvent) {
         self.state.figures_limit.has_changed = true;
         let key = event.key.as_ref().filter(|key| self.follows(key));
         let (Some(node), Some(target), Some(key)) = (event.node, event.peer, key) else { return };
 
-        let node = sim.shared_label(node);
-        let target = sim.shared_label(target);
+        let node = world.shared_label(node);
+        let target = world.shared_label(target);
         let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
-        self.tape.push(group, sim.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
+        self.tape.push(group, world.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
     }
 
     /// Records that a message leaves, and returns its number.
-    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) -> u32 {
-        self.tape.count(sim.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
+    pub fn on_send(&mut self, world: &World, envelope: &Envelope) -> u32 {
+        self.tape.count(world.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
         // The numbers wrap around to 1, since 0 is `UNRECORDED`.
         self.messages = self.messages.checked_add(1).unwrap_or(1);
         let id = self.messages;
@@ -226,17 +226,17 @@ impl Recorder {
             return UNRECORDED;
         }
 
-        let from = sim.shared_label(envelope.from);
-        let to = sim.shared_label(envelope.to);
+        let from = world.shared_label(envelope.from);
+        let to = world.shared_label(envelope.to);
         let what = envelope.name();
         let key = envelope.key().map(text);
         let version = envelope.body.version().map(AsText);
-        self.tape.push(group, sim.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
+        self.tape.push(group, world.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
         id
     }
 
     /// Records that the message with the number `id` has arrived or is lost.
-    pub fn on_arrive(&mut self, sim: &Simulation, envelope: &Envelope, id: u32, trace_kind: &str) {
+    pub fn on_arrive(&mut self, world: &World, envelope: &Envelope, id: u32, trace_kind: &str) {
         if id == UNRECORDED {
             return;
         }
@@ -246,46 +246,46 @@ impl Recorder {
             _ => "delivered",
         };
         let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
-        self.tape.push(group, sim.now, || RecordedEvent::Arrive { id, fate });
+        self.tape.push(group, world.now, || RecordedEvent::Arrive { id, fate });
     }
 
     pub fn on_start(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         OperationId(op): OperationId,
         coordinator: NodeId,
         (what, key, value): (&'static str, &Key, Option<&Value>),
         level: Level,
     ) {
         let is_typed = !self.is_client_turn && self.typed_left > 0;
-        let replicas = sim.topology.replicas(key.token()).as_slice();
+        let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
         if is_typed {
             self.typed_left -= 1;
-            self.follow(sim, key, replicas);
+            self.follow(world, key, replicas);
         } else {
             self.logs.commits_left = 0;
         }
 
-        let node = sim.shared_label(coordinator);
+        let node = world.shared_label(coordinator);
         let needed = level.need(replicas.len());
-        let replicas = replicas.iter().map(|node| sim.shared_label(*node)).collect();
+        let replicas = replicas.iter().map(|node| world.shared_label(*node)).collect();
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
         let value = value.map(ShortValue::text);
         let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
-        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Start(Box::new(start)));
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
     }
 
     /// Counts an operation that no node took.
-    pub fn on_refused(&mut self, sim: &Simulation) {
-        self.tape.count(sim.now, Activity { failed: 1, ..Activity::default() });
+    pub fn on_refused(&mut self, world: &World) {
+        self.tape.count(world.now, Activity { failed: 1, ..Activity::default() });
     }
 
     #[cold]
     pub fn on_end(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         OperationId(op): OperationId,
         key: &Key,
         outcome: &'static str,
@@ -302,7 +302,7 @@ impl Recorder {
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
         let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
-        self.tape.push(GroupId::Operation(op), sim.now, || end);
+        self.tape.push(GroupId::Operation(op), world.now, || end);
 
         // A read has a version too, but `writer_of` must find only the operation that wrote it.
         let is_write = matches!(answer, Ok(OpReport::Written(_)));
@@ -311,21 +311,21 @@ impl Recorder {
         let ok = u64::from(answer.is_ok());
         let failed = u64::from(answer.is_err());
         let stale = u64::from(missed.is_some());
-        self.tape.count(sim.now, Activity { ok, failed, stale, ..Activity::default() });
+        self.tape.count(world.now, Activity { ok, failed, stale, ..Activity::default() });
 
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
             let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
-            self.mark_operation(sim, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
+            self.mark_operation(world, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
         } else if let Err(error) = answer {
             let describe = || format!("{name}: {}", error.diagnostic().summary());
-            self.mark_operation(sim, op, key, Sample::Failed, &[None], describe);
+            self.mark_operation(world, op, key, Sample::Failed, &[None], describe);
         }
     }
 
     /// Records the writes that are lost by the acknowledgement of `op`.
     #[cold]
-    pub fn on_losses(&mut self, sim: &Simulation, OperationId(op): OperationId, acks: &AckHistory) {
+    pub fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
         let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
         for ((losses, why), known) in kinds.into_iter().zip(known) {
@@ -333,21 +333,21 @@ impl Recorder {
                 continue;
             }
             let Some(loss) = losses.newest.back() else { continue };
-            self.tape.count(sim.now, Activity { lost: losses.count - known, ..Activity::default() });
+            self.tape.count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
-                let lost = written(&sim.write_summary(&loss.lost));
-                let winner = written(&sim.write_summary(&loss.winner));
+                let lost = written(&world.write_summary(&loss.lost));
+                let winner = written(&world.write_summary(&loss.winner));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
             let versions = [Some(loss.lost.version), Some(loss.winner.version)];
-            self.mark_operation(sim, op, &loss.key, Sample::Lost, &versions, describe);
+            self.mark_operation(world, op, &loss.key, Sample::Lost, &versions, describe);
         }
     }
 
     /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for `None` itself.
     fn mark_operation(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         op: u64,
         key: &Key,
         sample: Sample,
@@ -376,7 +376,7 @@ impl Recorder {
         };
         let key = Some(text(key));
         let ops = involved.into_iter().map_while(|op| op).collect();
-        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
+        self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
     }
 
     pub fn on_explained(&mut self, OperationId(op): OperationId) {
@@ -384,7 +384,7 @@ impl Recorder {
     }
 }
 
-impl Simulation {
+impl World {
     fn shared_label(&self, node: NodeId) -> Label {
         self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
     }

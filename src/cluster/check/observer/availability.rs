@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Fault};
 use crate::cluster::check::rules::{Finding, shown};
-use crate::cluster::{Checkers, Probe, Simulation};
+use crate::cluster::{Checkers, Probe, World};
 use crate::node::ClientAnswer;
 use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
 use crate::types::{Epoch, NodeId, Replicas, Time};
@@ -22,14 +22,14 @@ impl Checkers {
     /// Checks the answer to an operation that its coordinator got at the time `started`, when it knew `epoch`.
     pub fn check_available(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         coordinator: NodeId,
         answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
         let Some(observer) = &self.observer else { return };
         // The limits on loss and latency assume that an operation has a second for its retries.
-        if sim.config.timeout < Time::SECOND {
+        if world.config.timeout < Time::SECOND {
             return;
         }
 
@@ -38,13 +38,13 @@ impl Checkers {
         let is_overtaken =
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
-        let half_time = started.plus(Time(sim.config.timeout.0 / 2));
+        let half_time = started.plus(Time(world.config.timeout.0 / 2));
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
-        let was_held_up = || sim.faults.clock_set_back > half_time && was_refused_late();
+        let was_held_up = || world.faults.clock_set_back > half_time && was_refused_late();
 
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
-                self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
+                self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults.are_off()));
                 return;
             }
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
@@ -56,26 +56,26 @@ impl Checkers {
         // The operation has failed. That is a violation only if all that it needed was in order before it began.
         let impairments = &observer.impairments;
         let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
-        let able_since = impairments.running_since(sim, coordinator).max(hindered_until);
-        let is_usable = |node: &&NodeId| impairments.usable_since(sim, coordinator, **node, answer) < started;
+        let able_since = impairments.running_since(world, coordinator).max(hindered_until);
+        let is_usable = |node: &&NodeId| impairments.usable_since(world, coordinator, **node, answer) < started;
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= answer.level.need(set.len());
         if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let what =
                 format!("{how} {operation} that began at {} us, though it could reach enough replicas", started.0);
-            self.violations.report(sim, [Finding::new("AV-1", &[coordinator], what)]);
+            self.violations.report(world, [Finding::new("AV-1", &[coordinator], what)]);
         }
     }
 
     /// Notes that a fault or a process has begun or ended.
-    pub fn on_faults_changed(&mut self, sim: &Simulation) {
+    pub fn on_faults_changed(&mut self, world: &World) {
         let Some(observer) = &mut self.observer else { return };
         // Confirmations age first: once a node counts as impaired, the time for which it has run is no longer known.
         for (node, confirmations) in &mut observer.confirmed {
-            confirmations.age(observer.impairments.running_since(sim, *node), sim.now);
+            confirmations.age(observer.impairments.running_since(world, *node), world.now);
         }
-        observer.impairments.update(sim);
+        observer.impairments.update(world);
     }
 }
 
@@ -112,19 +112,19 @@ impl Impairments {
     }
 
     /// Returns the time since which `node` has run at full speed on a sound disk.
-    fn running_since(&self, sim: &Simulation, node: NodeId) -> Time {
-        let slow_until = sim.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
+    fn running_since(&self, world: &World, node: NodeId) -> Time {
+        let slow_until = world.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
         self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
     }
 
     /// Returns the time since which the coordinator of an operation could count on `replica`.
-    fn usable_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
+    fn usable_since(&self, world: &World, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
-        let reachable = self.running_since(sim, replica).max(self.ended(&cuts));
+        let reachable = self.running_since(world, replica).max(self.ended(&cuts));
         if answer.outcome.is_err() {
             // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
             let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-            return reachable.max(gossip).max(self.running_since(sim, coordinator)).plus(sim.belief_bound());
+            return reachable.max(gossip).max(self.running_since(world, coordinator)).plus(world.belief_bound());
         }
 
         // A delete reads first, which may use up its time.
@@ -133,8 +133,8 @@ impl Impairments {
         reachable.max(recovered).max(self.ended(&[Impairment::RolledBack(replica)]))
     }
 
-    fn update(&mut self, sim: &Simulation) {
-        let network = &sim.network;
+    fn update(&mut self, world: &World) {
+        let network = &world.network;
         let mut lasting: Vec<Impairment> = network.cuts.iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
         let mut add_if = |is_on: bool, impairment: Impairment| {
             if is_on {
@@ -143,14 +143,14 @@ impl Impairments {
         };
         add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
         add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
-        for (&node, host) in sim.nodes.iter() {
+        for (&node, host) in world.nodes.iter() {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
             // Healing the disk does not revive a log that has failed, so this lasts until the process ends.
             add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
-            add_if(sim.has_lost_vote(node), Impairment::RolledBack(node));
-            add_if(sim.is_recovering(node), Impairment::Recovering(node));
-            for fault in sim.faults_of(node) {
+            add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
+            add_if(world.is_recovering(node), Impairment::Recovering(node));
+            for fault in world.faults_of(node) {
                 let breaks_disk =
                     matches!(fault, Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. });
                 let impairs = matches!(fault, Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. });
@@ -160,7 +160,7 @@ impl Impairments {
 
         // Every impairment ends now at the latest. Those that still last are then set back to `NEVER`.
         for ended in self.ended.values_mut() {
-            *ended = sim.now.min(*ended);
+            *ended = world.now.min(*ended);
         }
         self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::availability::Impairment;
 use crate::cluster::check::rules::{Finding, shown};
-use crate::cluster::{Checkers, Probe, Simulation};
+use crate::cluster::{Checkers, Probe, World};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::storage::log::SyncPolicy;
@@ -60,12 +60,12 @@ impl Confirmations {
         }
     }
 
-    fn confirm(&mut self, key: &Key, confirmation: Confirmation, sim: &Simulation) {
+    fn confirm(&mut self, key: &Key, confirmation: Confirmation, world: &World) {
         let known = self.keys.entry(key.clone()).or_default();
         known.due = known.due.max(Some(confirmation));
-        match sim.config.sync {
+        match world.config.sync {
             SyncPolicy::Always => known.synced = known.due,
-            SyncPolicy::Interval => self.unsynced.push_back((sim.now, key.clone(), confirmation)),
+            SyncPolicy::Interval => self.unsynced.push_back((world.now, key.clone(), confirmation)),
             SyncPolicy::Never => {}
         }
     }
@@ -83,7 +83,7 @@ impl Checkers {
     }
 
     /// Checks a message that leaves a node, also one to itself: the node holds the versions that it confirms.
-    pub fn on_reply(&mut self, sim: &Simulation, envelope: &Envelope) {
+    pub fn on_reply(&mut self, world: &World, envelope: &Envelope) {
         let Body::Answer(reply) = &envelope.body else { return };
         let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply else { return };
         let node = envelope.from;
@@ -93,7 +93,7 @@ impl Checkers {
         while let Some(observer) = &mut self.observer {
             let confirmations = observer.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
-                if sim.sound_replica(node).is_some() {
+                if world.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
                 }
                 // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.
@@ -107,32 +107,32 @@ impl Checkers {
             let (_, key, confirmation) = confirmations.unanswered.swap_remove(index);
             let (version, _) = confirmation;
             if reply.is_ok() {
-                confirmations.confirm(&key, confirmation, sim);
-                if self.lacks(sim, node, &key, confirmation) {
+                confirmations.confirm(&key, confirmation, world);
+                if self.lacks(world, node, &key, confirmation) {
                     let what = format!("confirms {version} of {}, but does not hold it", shown(&key));
-                    self.violations.report(sim, [Finding::new("KV-2", &[node], what)]);
+                    self.violations.report(world, [Finding::new("KV-2", &[node], what)]);
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
-                    observer.overtaken.entry(operation).or_default().insert(version, sim.now);
+                    observer.overtaken.entry(operation).or_default().insert(version, world.now);
                 }
             }
         }
     }
 
     /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to another node.
-    fn lacks(&self, sim: &Simulation, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
-        let held = sim.version_at(node, key);
+    fn lacks(&self, world: &World, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
+        let held = world.version_at(node, key);
         if held >= Some(version) {
             return false;
         }
         let Some(observer) = &self.observer else { return false };
 
-        let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, sim.latest_clock()));
-        let cleared_there = sim.topology_at(node).map(|topology| topology.record().cleared_before);
-        let is_cleared = Some(version) <= cleared_there || version <= sim.topology.record().cleared_before;
+        let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, world.latest_clock()));
+        let cleared_there = world.topology_at(node).map(|topology| topology.record().cleared_before);
+        let is_cleared = Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
         // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.
         let is_gone = (held.is_none() && is_deleted) || is_cleared;
         !is_gone && observer.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
@@ -159,33 +159,33 @@ impl Checkers {
     }
 
     /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault may take.
-    pub fn on_restart(&mut self, sim: &Simulation, node: NodeId, found_damage: bool) {
+    pub fn on_restart(&mut self, world: &World, node: NodeId, found_damage: bool) {
         let Some(confirmations) = self.confirmations(node) else { return };
         confirmations.unanswered.clear();
 
         // Recovering is normal after a power loss that could take unsynced writes. A lost vote never is.
-        let may_have_lost = confirmations.has_lost_power && sim.config.sync != SyncPolicy::Always;
-        let has_lost_data = sim.has_lost_vote(node) || (sim.is_recovering(node) && !may_have_lost);
+        let may_have_lost = confirmations.has_lost_power && world.config.sync != SyncPolicy::Always;
+        let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let what = "finds its log damaged, but no fault has damaged it";
-            self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
+            self.violations.report(world, [Finding::new("WAL-4", &[node], what)]);
         }
-        self.violations.report(sim, self.losses_of(sim, node));
+        self.violations.report(world, self.losses_of(world, node));
     }
 
     /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do that.
-    pub fn on_rollback_noticed(&mut self, sim: &Simulation, node: NodeId) {
-        self.on_faults_changed(sim);
+    pub fn on_rollback_noticed(&mut self, world: &World, node: NodeId) {
+        self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
         if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
             let what = "is told that its log was rolled back, but no fault has done that";
-            self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
+            self.violations.report(world, [Finding::new("WAL-4", &[node], what)]);
         }
     }
 
     /// Returns the losses of a running node that no injected fault explains.
-    pub fn losses_of(&self, sim: &Simulation, node: NodeId) -> Vec<Finding> {
-        let (Some(observer), Some(store)) = (&self.observer, sim.store(node)) else { return Vec::new() };
+    pub fn losses_of(&self, world: &World, node: NodeId) -> Vec<Finding> {
+        let (Some(observer), Some(store)) = (&self.observer, world.store(node)) else { return Vec::new() };
         let mut findings = Vec::new();
         if store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
             findings.push(Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault"));
@@ -194,7 +194,7 @@ impl Checkers {
         let Some(confirmations) = observer.confirmed.get(&node) else { return findings };
         for (key, known) in &confirmations.keys {
             if let Some(due) = known.due
-                && self.lacks(sim, node, key, due)
+                && self.lacks(world, node, key, due)
             {
                 let (version, _) = due;
                 let what =
@@ -207,52 +207,52 @@ impl Checkers {
 
     /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write that a majority
     /// confirmed, unless another replica lost that too.
-    pub fn on_restored(&mut self, sim: &Simulation, node: NodeId) {
-        self.on_faults_changed(sim);
+    pub fn on_restored(&mut self, world: &World, node: NodeId) {
+        self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
-        let (Some(observer), Some(process)) = (&self.observer, sim.process(node)) else { return };
+        let (Some(observer), Some(process)) = (&self.observer, world.process(node)) else { return };
 
         let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
             let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
-            let owners = sim.topology.replicas(key.token());
-            let keeps = |other: &NodeId| *other == node || !self.acks.may_have_lost(sim, *other, key, write.version);
-            self.lacks(sim, node, key, (write.version, epoch))
+            let owners = world.topology.replicas(key.token());
+            let keeps = |other: &NodeId| *other == node || !self.acks.may_have_lost(world, *other, key, write.version);
+            self.lacks(world, node, key, (write.version, epoch))
                 && owners.len() > 1
                 && owners.as_slice().iter().all(keeps)
                 && observer.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
         });
         let what = |key| format!("counts as restored, but lacks the last acknowledged write of {}", shown(key));
-        self.violations.report(sim, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
+        self.violations.report(world, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
     }
 
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
     /// version of each key on the other nodes.
-    pub fn on_forced_removal(&mut self, sim: &Simulation, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
+    pub fn on_forced_removal(&mut self, world: &World, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
         // Only the observer knows which versions a node has ever held.
         if self.observer.is_none() {
             return;
         }
 
-        let mut live = self.acks.live(sim.latest_clock());
+        let mut live = self.acks.live(world.latest_clock());
         let missing = live.find(|(key, write)| {
             let explains = |&node: &NodeId| {
-                let cannot_give = dead.contains(&node) || sim.sound_replica(node).is_none();
+                let cannot_give = dead.contains(&node) || world.sound_replica(node).is_none();
                 (cannot_give && self.has_held(node, key, write.version))
-                    || self.acks.may_have_lost(sim, node, key, write.version)
+                    || self.acks.may_have_lost(world, node, key, write.version)
             };
-            held.get(*key).copied() < self.acks.due(key) && !sim.labels.keys().any(explains)
+            held.get(*key).copied() < self.acks.due(key) && !world.labels.keys().any(explains)
         });
         let what = |key| format!("never had the last write of {}, and no other node has it now", shown(key));
-        self.violations.report(sim, missing.map(|(key, _)| Finding::new("KV-1", dead, what(key))));
+        self.violations.report(world, missing.map(|(key, _)| Finding::new("KV-1", dead, what(key))));
     }
 
     /// HINT-1: checks that the target of a hint that counts as delivered has had its version.
-    pub fn on_hint_delivered(&mut self, sim: &Simulation, keeper: NodeId, hint: (NodeId, Key, Version)) {
+    pub fn on_hint_delivered(&mut self, world: &World, keeper: NodeId, hint: (NodeId, Key, Version)) {
         self.hit(Probe::HintDelivered, 1);
         let (target, key, version) = hint;
         if !self.has_held(target, &key, version) {
             let what = format!("a hint for {} counts as delivered, but the replica never had it", shown(&key));
-            self.violations.report(sim, [Finding::new("HINT-1", &[keeper, target], what)]);
+            self.violations.report(world, [Finding::new("HINT-1", &[keeper, target], what)]);
         }
     }
 }

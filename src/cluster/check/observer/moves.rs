@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Observer, values::claim};
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::check::rules::{Finding, QuorumClaim};
-use crate::cluster::{Checkers, Simulation};
+use crate::cluster::{Checkers, World};
 use crate::node::{ClientAnswer, Replica};
 use crate::protocol::message::Request;
 use crate::ring::topology::{Stage, Topology};
@@ -16,7 +16,7 @@ pub(super) type VersionToCopy = (Key, Version, BTreeMap<NodeId, u64>);
 
 impl Checkers {
     /// MOVE-1: checks a write that a coordinator is about to acknowledge.
-    pub fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
+    pub fn on_acknowledged(&mut self, world: &World, coordinator: NodeId, answer: &ClientAnswer) {
         let (Some(observer), Some(entry)) = (&mut self.observer, &answer.written) else { return };
         let write = claim(coordinator, answer, entry.version);
         let QuorumClaim { key, version, epoch, .. } = write;
@@ -36,34 +36,35 @@ impl Checkers {
         // A node past the epoch may have handed it over. One that is down or has lost data is taken at its word, also if a
         // damaged log hides the loss from the node itself.
         let holds = |node| {
-            let is_sound = |replica| sim.holds(node, key, version) || is_deleted(replica) || awaits_copy(replica);
-            sim.replica_at_epoch(node, epoch).is_none_or(is_sound) || self.acks.may_have_lost(sim, node, key, version)
+            let is_sound = |replica| world.holds(node, key, version) || is_deleted(replica) || awaits_copy(replica);
+            world.replica_at_epoch(node, epoch).is_none_or(is_sound)
+                || self.acks.may_have_lost(world, node, key, version)
         };
 
         let findings = observer.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
-        self.violations.report(sim, findings);
+        self.violations.report(world, findings);
     }
 
     /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to drop.
-    pub fn before_request(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
+    pub fn before_request(&mut self, world: &World, node: NodeId, request: &Request) {
         let Some(observer) = &mut self.observer else { return };
         if let Request::Promise { version, .. } = request {
             observer.floor = observer.floor.max(Some(*version));
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
-        let Some(process) = sim.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
-        let on_disk = sim.durable_versions();
+        let Some(process) = world.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
+        let on_disk = world.durable_versions();
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
-            self.violations.report(sim, observer.check_dropped(sim, &self.acks, copy, |node| on_disk(node, &key)));
+            self.violations.report(world, observer.check_dropped(world, &self.acks, copy, |node| on_disk(node, &key)));
         }
     }
 }
 
 impl Observer {
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
-    pub(super) fn on_stage(&mut self, sim: &Simulation, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
+    pub(super) fn on_stage(&mut self, world: &World, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
         let epoch = topology.epoch();
         // The list lasts for one epoch, so an aborted change leaves nothing for the next one.
         let to_copy = std::mem::take(&mut self.to_copy);
@@ -74,20 +75,20 @@ impl Observer {
 
         match topology.stage() {
             Some(Stage::Copying) => {
-                self.note_versions_to_copy(sim, acks, epoch);
+                self.note_versions_to_copy(world, acks, epoch);
                 Vec::new()
             }
-            Some(Stage::ReadBoth) => self.check_copied(sim, acks, epoch, to_copy),
+            Some(Stage::ReadBoth) => self.check_copied(world, acks, epoch, to_copy),
             _ => Vec::new(),
         }
     }
 
     /// Notes the acknowledged versions that a quorum of the old owners holds.
-    fn note_versions_to_copy(&mut self, sim: &Simulation, acks: &AckHistory, epoch: Epoch) {
+    fn note_versions_to_copy(&mut self, world: &World, acks: &AckHistory, epoch: Epoch) {
         for (key, write) in acks.acked() {
-            let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, write.version);
+            let holds = |node| world.sound_replica(node).is_some() && world.holds(node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
-                let holders = sim.nodes.iter().filter(|(node, _)| holds(**node));
+                let holders = world.nodes.iter().filter(|(node, _)| holds(**node));
                 let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
                 self.to_copy.push((key.clone(), write.version, holders));
             }
@@ -97,26 +98,26 @@ impl Observer {
     /// MOVE-2: checks that a quorum of the new owners holds each version that was to be copied.
     fn check_copied(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         acks: &AckHistory,
         epoch: Epoch,
         to_copy: Vec<VersionToCopy>,
     ) -> Vec<Finding> {
-        let on_disk = sim.durable_versions();
+        let on_disk = world.durable_versions();
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
-            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(sim.latest_clock())) else { continue };
+            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else { continue };
             let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
-                sim.holds(node, &key, version)
-                    || (sim.sound_replica(node).is_none()
-                        && (had(node) || acks.may_have_lost(sim, node, &key, version)))
-                    || (sim.is_down(node) && on_disk(node, &key) >= Some(version))
+                world.holds(node, &key, version)
+                    || (world.sound_replica(node).is_none()
+                        && (had(node) || acks.may_have_lost(world, node, &key, version)))
+                    || (world.is_down(node) && on_disk(node, &key) >= Some(version))
             };
 
             // A version that was never committed ends with its process. KV-2 checks what a restart may take.
-            let is_same_process = |node| holders.get(&node) == sim.nodes.get(&node).map(|host| &host.generation);
+            let is_same_process = |node| holders.get(&node) == world.nodes.get(&node).map(|host| &host.generation);
             let has_kept = |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
             if self.moves.is_to_be_copied(epoch, key.token(), has_kept) {
                 findings.extend(self.moves.on_copied(epoch, key.token(), version, holds));
@@ -128,29 +129,32 @@ impl Observer {
     /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on a node's disk.
     pub(super) fn check_dropped(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         acks: &AckHistory,
         copy: QuorumClaim,
         on_disk: impl Fn(NodeId) -> Option<Version>,
     ) -> Option<Finding> {
         // A node that was paused may drop its copies only after a clear has deleted those of the owners.
-        if copy.version <= sim.topology.record().cleared_before {
+        if copy.version <= world.topology.record().cleared_before {
             return None;
         }
 
         let key = copy.key;
         let write = acks.newest(key);
-        let was_durable = |node, version| acks.may_have_lost(sim, node, key, version) || on_disk(node) >= Some(version);
+        let was_durable =
+            |node, version| acks.may_have_lost(world, node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
-            let is_gone = write.is_some_and(|write| write.version >= copy.version && write.is_gone(sim.latest_clock()));
+            let is_gone =
+                write.is_some_and(|write| write.version >= copy.version && write.is_gone(world.latest_clock()));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
-            let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, copy.version);
+            let holds = |node| world.sound_replica(node).is_some() && world.holds(node, key, copy.version);
             // Owners end a TTL at different times, so some may have purged the value before this node has. And
             // damage can bring an old copy back to a former owner, long after the owners have purged its tombstone.
             let has_purged = |node| {
-                is_gone && sim.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
+                is_gone
+                    && world.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
             };
             let counts =
                 |node| (has_confirmed(node) && holds(node)) || was_durable(node, copy.version) || has_purged(node);
@@ -158,9 +162,9 @@ impl Observer {
         }
 
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
-        let write = write.filter(|write| !write.is_gone(sim.latest_clock()) && !write.confirmed.is_empty())?;
+        let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed.is_empty())?;
         let version = acks.due(key)?;
-        let holds = |node| sim.holds(node, key, version) || (sim.is_down(node) && write.confirmed.contains(node));
+        let holds = |node| world.holds(node, key, version) || (world.is_down(node) && write.confirmed.contains(node));
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }
@@ -168,14 +172,14 @@ impl Observer {
 
 impl AckHistory {
     /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
-    pub(super) fn may_have_lost(&self, sim: &Simulation, node: NodeId, key: &Key, version: Version) -> bool {
-        let damaged = sim.nodes.get(&node).filter(|host| host.was_disk_damaged);
+    pub(super) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+        let damaged = world.nodes.get(&node).filter(|host| host.was_disk_damaged);
         let held = damaged.and_then(|host| host.held_at_power_loss.as_ref()?.1.get(key).copied());
         held >= Some(version) || self.has_lost(node, key, version)
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
     pub(super) fn replica_at_epoch(&self, node: NodeId, epoch: Epoch) -> Option<&Replica> {
         self.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)

@@ -43,15 +43,15 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
     cluster.checkers.on_send(
-        &cluster.simulation,
+        &cluster.world,
         &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
     );
 }
 
 /// Has the observer check a view of node A.
 fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
-    let findings = cluster.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.simulation, A, view);
-    cluster.checkers.violations.report(&cluster.simulation, findings);
+    let findings = cluster.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.world, A, view);
+    cluster.checkers.violations.report(&cluster.world, findings);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn detects_double_and_minority_leaders() {
         sent(&mut cluster, leader, ElectionMessage::Heartbeat { term: 99, committed: None });
     }
     assert_eq!(caught(&cluster), ["ELECT-1"]);
-    cluster.checkers.on_elected(&cluster.simulation, A, 100);
+    cluster.checkers.on_elected(&cluster.world, A, 100);
     assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1"]);
 }
 
@@ -94,13 +94,13 @@ fn detects_double_and_minority_leaders() {
 fn detects_state_change_by_stale_message() {
     let mut cluster = cluster();
     let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
-    let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
+    let before = cluster.checkers.before_message(&cluster.world, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(AgentMessage::Election(newer));
     let envelope =
         Envelope { from: A, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
-    cluster.checkers.after_message(&cluster.simulation, B, before);
+    cluster.checkers.after_message(&cluster.world, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
     assert_eq!(cluster.probes()[&Probe::StaleLeader], 1);
 }
@@ -109,8 +109,8 @@ fn detects_state_change_by_stale_message() {
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
-    let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
-    cluster.checkers.after_message(&cluster.simulation, B, before);
+    let before = cluster.checkers.before_message(&cluster.world, B, &gossip, true);
+    cluster.checkers.after_message(&cluster.world, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.arrive(
         Envelope {
@@ -162,7 +162,7 @@ fn non_member_need_not_detect_deaths() {
     assert!(cluster.is_gone(A, B));
     let mut record = cluster.topology.record().clone();
     record.members.retain(|member| member.id != A);
-    cluster.simulation.topology = Arc::new(Topology::new(record));
+    cluster.world.topology = Arc::new(Topology::new(record));
     assert!(!cluster.is_gone(A, B));
 }
 
@@ -200,7 +200,7 @@ fn detects_incomplete_copy_stage() {
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
-    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record));
+    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record));
     assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
 }
 
@@ -217,13 +217,13 @@ fn crashed_joiner_copies_count_if_durable() {
     let again = |cluster: &mut Cluster| {
         let observer = cluster.checkers.observer.as_mut().unwrap();
         observer.to_copy.clone_from(&to_copy);
-        let findings = observer.on_stage(&cluster.simulation, &cluster.checkers.acks, &topology);
-        cluster.checkers.violations.report(&cluster.simulation, findings);
+        let findings = observer.on_stage(&cluster.world, &cluster.checkers.acks, &topology);
+        cluster.checkers.violations.report(&cluster.world, findings);
         caught(cluster).len()
     };
     cluster.power_loss("d").unwrap();
     assert_eq!(again(&mut cluster), 0);
-    cluster.simulation.dir.disk_of("d").remove_dir_all("d").unwrap();
+    cluster.world.dir.disk_of("d").remove_dir_all("d").unwrap();
     assert!(again(&mut cluster) > 0);
 }
 
@@ -232,14 +232,14 @@ fn detects_invalid_topology_sequence() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
-    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
+    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
-    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
+    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.now, &fence).unwrap();
-    cluster.checkers.after_event(&cluster.simulation, B, false);
+    cluster.checkers.after_event(&cluster.world, B, false);
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
 }
 
@@ -265,12 +265,12 @@ fn detects_acknowledged_write_without_copies() {
 fn detects_drop_before_transfer() {
     let mut cluster = cluster();
     let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
-    cluster.checkers.before_request(&cluster.simulation, A, &discard);
+    cluster.checkers.before_request(&cluster.world, A, &discard);
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
-    cluster.checkers.before_request(&cluster.simulation, A, &discard);
+    cluster.checkers.before_request(&cluster.world, A, &discard);
     assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
 }
 
@@ -279,8 +279,8 @@ fn detects_stale_quorum_read() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
-        cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
-        cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
+        cluster.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+        cluster.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, found);
     };
     let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
     ask(&mut cluster, Some(held));
@@ -292,9 +292,9 @@ fn detects_stale_quorum_read() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
     // A read that begins after a deletion and ends after the next put may have come between them.
-    cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+    cluster.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
-    cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, None);
+    cluster.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, None);
     assert_eq!(caught(&cluster).len(), 2);
 }
 
@@ -316,10 +316,10 @@ fn detects_version_regression() {
         request_id: RequestId::Agent,
         body: Body::Request(request),
     };
-    let incoming = cluster.checkers.before_merge(&cluster.simulation, &envelope);
+    let incoming = cluster.checkers.before_merge(&cluster.world, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
     cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
-    cluster.checkers.after_merge(&cluster.simulation, node, (A, RequestId::Agent), incoming);
+    cluster.checkers.after_merge(&cluster.world, node, (A, RequestId::Agent), incoming);
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
 
@@ -401,11 +401,11 @@ fn restart_check_skips_purged_keys() {
             .knows_deleted(&key(b"a"), deleted.version)
             .is_some()
     );
-    cluster.checkers.on_restart(&cluster.simulation, A, false);
+    cluster.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.put(b"b", b"1", &all).unwrap();
     cluster.process(A).unwrap().replica().store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
-    cluster.checkers.on_restart(&cluster.simulation, A, false);
+    cluster.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), ["KV-2"]);
 }
 
@@ -414,16 +414,16 @@ fn detects_non_quorum_read_with_replicas_down() {
     let mut cluster = cluster();
     let (key, now) = (Key::new(&b"0"[..]).unwrap(), cluster.time_at(A));
     let request = ClientRequest { key, op: ClientOp::Get, level: Level::Three, deadline: Time::NEVER };
-    let (node, mut outputs) = (&mut cluster.simulation.process_mut(A).unwrap().node, Vec::new());
+    let (node, mut outputs) = (&mut cluster.world.process_mut(A).unwrap().node, Vec::new());
     node.request(&now, OperationId(99), request);
     node.swap_outputs(&mut outputs);
     let Some(NodeOutput::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
     (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.topology.epoch());
     ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
     let written = cluster.checkers.acks.due(&answer.key).unwrap();
-    cluster.checkers.on_returned(&cluster.simulation, A, &answer, written);
+    cluster.checkers.on_returned(&cluster.world, A, &answer, written);
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.checkers.on_returned(&cluster.simulation, A, &answer, Version::MAX);
+    cluster.checkers.on_returned(&cluster.world, A, &answer, Version::MAX);
     assert_eq!(caught(&cluster), ["KV-5"]);
 }
 
@@ -437,9 +437,9 @@ fn detects_log_stop_without_fault() {
 #[test]
 fn forced_removal_excuses_only_held_keys() {
     let mut cluster = cluster();
-    cluster.checkers.on_forced_removal(&cluster.simulation, &[A], &BTreeMap::new());
+    cluster.checkers.on_forced_removal(&cluster.world, &[A], &BTreeMap::new());
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
-    cluster.checkers.on_forced_removal(&cluster.simulation, &[NodeId(3)], &BTreeMap::new());
+    cluster.checkers.on_forced_removal(&cluster.world, &[NodeId(3)], &BTreeMap::new());
     assert_eq!(caught(&cluster), ["KV-1"]);
 }
 

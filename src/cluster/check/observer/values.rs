@@ -4,7 +4,7 @@
 
 use crate::cluster::check::rules::values::ValueChecker;
 use crate::cluster::check::rules::{Finding, QuorumClaim, shown};
-use crate::cluster::{Checkers, Cluster, OperationId, Simulation};
+use crate::cluster::{Checkers, Cluster, OperationId, World};
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::{hlc::is_from_future, message::Request, operation::Outcome};
@@ -22,41 +22,41 @@ pub(in crate::cluster) struct IncomingVersion {
 impl Cluster {
     /// KV-10: checks the version that a coordinator gives a write of `key`.
     pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
-        let sim = &self.simulation;
+        let world = &self.world;
         let Checkers { observer, values, violations, .. } = &mut self.checkers;
-        if observer.is_some() && !sim.is_served {
-            let held = sim.version_at(node, key).filter(|held| !is_from_future(*held, sim.clients_now_at(node)));
-            violations.report(sim, values.on_new_version(node, version, held));
+        if observer.is_some() && !world.is_served {
+            let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
+            violations.report(world, values.on_new_version(node, version, held));
         }
     }
 
     /// KV-6: checks a put that has definitely failed.
     pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let sim = &self.simulation;
+        let world = &self.world;
         let Checkers { observer, values, violations, acks, .. } = &mut self.checkers;
         let Some(Entry { version, .. }) = answer.written else { return };
         acks.on_failed(&answer.key, version);
 
         // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
-        if sim.network.counts().duplicated == 0 && !sim.is_served {
-            let holds = |node: &NodeId| observer.is_some() && sim.version_at(*node, &answer.key) == Some(version);
-            let holders: Vec<NodeId> = sim.nodes.keys().copied().filter(holds).collect();
-            violations.report(sim, values.on_failed(node, version, &holders));
+        if world.network.counts().duplicated == 0 && !world.is_served {
+            let holds = |node: &NodeId| observer.is_some() && world.version_at(*node, &answer.key) == Some(version);
+            let holders: Vec<NodeId> = world.nodes.keys().copied().filter(holds).collect();
+            violations.report(world, values.on_failed(node, version, &holders));
         }
     }
 }
 
 impl Checkers {
     /// Notes the request of a client.
-    pub fn on_request(&mut self, sim: &Simulation, operation: OperationId, key: &Key, level: Level) {
-        if !sim.is_served {
+    pub fn on_request(&mut self, world: &World, operation: OperationId, key: &Key, level: Level) {
+        if !world.is_served {
             self.values.on_request(operation.0, key, level, self.acks.newest(key).map(|write| write.version));
         }
     }
 
     /// KV-2: checks a write that a coordinator is about to acknowledge.
-    pub fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
-        if sim.is_served {
+    pub fn on_stored(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
+        if world.is_served {
             return;
         }
         let Some(entry) = &answer.written else { return };
@@ -67,9 +67,9 @@ impl Checkers {
             |held: Option<Entry>| held.is_some_and(|held| held.version == version && held.value.is_none());
         let holds = |node: &NodeId| {
             // A node that is down, has lost data, or is past the epoch must have held it once.
-            let Some(replica) = sim.replica_at_epoch(*node, epoch) else { return self.has_held(*node, key, version) };
+            let Some(replica) = world.replica_at_epoch(*node, epoch) else { return self.has_held(*node, key, version) };
             // It is in the log, or a newer version has come since; or a floor has replaced its tombstone.
-            sim.held_of(*node, key) >= Some((version, true))
+            world.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
                 // It has expired since, and the tombstone of the same version is not in the log yet.
                 || (entry.expires.is_some() && is_tombstone(replica.store().peek(key).ok().flatten()))
@@ -79,11 +79,11 @@ impl Checkers {
         let owners = self.observer.as_ref().and_then(|observer| observer.moves.stable_owners(epoch, key.token()));
         let confirmed = owners.iter().flat_map(Replicas::as_slice).filter(|node| answer.confirmed.contains(**node));
         let holders: Replicas = confirmed.copied().filter(holds).collect();
-        self.violations.report(sim, self.values.on_stored(&write, owners, |node| holders.contains(node)));
+        self.violations.report(world, self.values.on_stored(&write, owners, |node| holders.contains(node)));
     }
 
     /// KV-10: checks that no version from the future hides an acknowledged write that began at the time `started`.
-    pub fn check_not_hidden(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, started: Time) {
+    pub fn check_not_hidden(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, started: Time) {
         let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
         let Some(earlier) = self.values.settled_before(answer.operation.0) else { return };
         if earlier <= version {
@@ -91,20 +91,20 @@ impl Checkers {
         }
 
         // If a clock was set back meanwhile, the replicas may have answered while that version was still of the present.
-        let is_future = is_from_future(earlier, sim.clients_now_at(node)) && sim.faults.clock_set_back < started;
+        let is_future = is_from_future(earlier, world.clients_now_at(node)) && world.faults.clock_set_back < started;
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
-        let may_have_lost = |node: &NodeId| self.acks.may_have_lost(sim, *node, &answer.key, earlier);
-        if is_future && is_kept && !sim.labels.keys().any(may_have_lost) {
+        let may_have_lost = |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
+        if is_future && is_kept && !world.labels.keys().any(may_have_lost) {
             let what = format!(
                 "acknowledges {version} of {}, which is hidden by the future-dated {earlier}",
                 shown(&answer.key)
             );
-            self.violations.report(sim, [Finding::new("KV-10", &[node], what)]);
+            self.violations.report(world, [Finding::new("KV-10", &[node], what)]);
         }
     }
 
     /// KV-5: checks the version that a coordinator is about to return to its client.
-    pub fn on_returned(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, version: Version) {
+    pub fn on_returned(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, version: Version) {
         let Some(observer) = &self.observer else { return };
         let read = claim(node, answer, version);
         let holds = |node| self.has_held(node, read.key, version);
@@ -114,52 +114,52 @@ impl Checkers {
         let is_majority = sets().all(|owners| 2 * read.level.need(owners.len()) > owners.len());
         if is_majority {
             let finding = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
-            self.violations.report(sim, finding);
+            self.violations.report(world, finding);
         }
     }
 
     /// KV-3: checks that the version which a read has `found` is not stale.
-    pub fn on_found(&mut self, sim: &Simulation, id: OperationId, node: NodeId, key: &Key, found: Option<Version>) {
+    pub fn on_found(&mut self, world: &World, id: OperationId, node: NodeId, key: &Key, found: Option<Version>) {
         // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by too many power losses.
         let is_excused = |bound| {
             let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
-            let now = sim.latest_clock();
-            let is_unaware = |node| sim.nodes.get(&node).is_some_and(|host| host.has_lost_unnoticed);
+            let now = world.latest_clock();
+            let is_unaware = |node| world.nodes.get(&node).is_some_and(|host| host.has_lost_unnoticed);
             // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
             bound > write.version
-                || bound <= sim.topology.record().cleared_before
+                || bound <= world.topology.record().cleared_before
                 || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
                 || self.acks.has_lost_majority(key, write, bound, is_unaware)
         };
-        if !sim.is_served {
-            self.violations.report(sim, self.values.on_found(id.0, key, node, found, is_excused));
+        if !world.is_served {
+            self.violations.report(world, self.values.on_found(id.0, key, node, found, is_excused));
         }
     }
 
     /// KV-11: checks that a client was answered in time.
-    pub fn on_answered(&mut self, sim: &Simulation, id: OperationId, coordinator: NodeId, took: Time) {
+    pub fn on_answered(&mut self, world: &World, id: OperationId, coordinator: NodeId, took: Time) {
         // A timer that is already due fires in the next microsecond.
-        let timeout = sim.config.timeout.plus(Time(1));
-        if !sim.is_served {
-            self.violations.report(sim, self.values.on_answered(id.0, coordinator, took, timeout));
+        let timeout = world.config.timeout.plus(Time(1));
+        if !world.is_served {
+            self.violations.report(world, self.values.on_answered(id.0, coordinator, took, timeout));
         }
     }
 
     /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
-    pub fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
-        if self.observer.is_some() && !self.acks.is_written(key, entry, sim.latest_clock()) {
+    pub fn check_entry(&mut self, world: &World, node: NodeId, key: &Key, entry: &Entry) {
+        if self.observer.is_some() && !self.acks.is_written(key, entry, world.latest_clock()) {
             let key = shown(key);
             let version = entry.version;
             let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
-            self.violations.report(sim, [Finding::new("KV-4", &[node], what)]);
+            self.violations.report(world, [Finding::new("KV-4", &[node], what)]);
         }
     }
 
     /// Checks the entries of a request before a replica merges them, and returns what [`Checkers::after_merge`] needs.
-    pub fn before_merge(&mut self, sim: &Simulation, envelope: &Envelope) -> Vec<IncomingVersion> {
+    pub fn before_merge(&mut self, world: &World, envelope: &Envelope) -> Vec<IncomingVersion> {
         let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, is_put: bool| {
-            self.check_entry(sim, envelope.from, key, entry);
-            let before = sim.version_at(envelope.to, key);
+            self.check_entry(world, envelope.from, key, entry);
+            let before = world.version_at(envelope.to, key);
             IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before }
         };
         match &envelope.body {
@@ -174,20 +174,20 @@ impl Checkers {
     /// Checks the result of merging the `versions` of a request, which is given by its sender and id.
     pub fn after_merge(
         &mut self,
-        sim: &Simulation,
+        world: &World,
         node: NodeId,
         request: (NodeId, RequestId),
         versions: Vec<IncomingVersion>,
     ) {
         for IncomingVersion { key, version, epoch, is_put, before } in versions {
-            let (Some(observer), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
-            let after = sim.version_at(node, &key);
+            let (Some(observer), Some(process)) = (&mut self.observer, world.process(node)) else { return };
+            let after = world.version_at(node, &key);
             let confirmations = observer.confirmed.entry(node).or_default();
-            self.violations.report(sim, self.values.on_merged(node, before, after));
+            self.violations.report(world, self.values.on_merged(node, before, after));
             if after != before {
                 confirmations.on_held(&key, after);
                 let misplaced = observer.moves.on_taken(node, process.replica().topology_epoch(), key.token());
-                self.violations.report(sim, misplaced);
+                self.violations.report(world, misplaced);
             }
 
             // The answer to a page does not say which of its versions a floor has refused.

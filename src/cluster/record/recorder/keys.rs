@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{GroupId, Recorder, operation_of, text};
 use crate::api::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
-use crate::cluster::{Simulation, push_bounded};
+use crate::cluster::{World, push_bounded};
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
 use crate::types::{Entry, Key, NodeId, Value, Version};
@@ -34,14 +34,14 @@ pub(in crate::cluster) enum PendingWrite {
 
 impl Recorder {
     /// Follows a key from now on, and records what its replicas hold.
-    pub fn follow(&mut self, sim: &Simulation, key: &Key, replicas: &[NodeId]) {
+    pub fn follow(&mut self, world: &World, key: &Key, replicas: &[NodeId]) {
         let keys = &mut self.typed.keys;
         // A known key moves to the back, so the key that was typed longest ago is dropped first.
         let known = keys.iter().position(|(known, _)| known == key).and_then(|at| keys.remove(at));
         push_bounded(keys, known.unwrap_or_else(|| (key.clone(), BTreeMap::new())), MAX_KEYS);
 
         for &node in replicas {
-            self.record_key(sim, node, key, None, "earlier");
+            self.record_key(world, node, key, None, "earlier");
         }
     }
 
@@ -49,10 +49,10 @@ impl Recorder {
         self.typed.keys.iter().any(|(known, _)| known == key)
     }
 
-    pub fn before_request(&self, sim: &Simulation, envelope: &Envelope) -> Option<PendingWrite> {
+    pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
         Some(match request {
-            Request::Put { key, entry, .. } if sim.version_at(envelope.to, key) < Some(entry.version) => {
+            Request::Put { key, entry, .. } if world.version_at(envelope.to, key) < Some(entry.version) => {
                 let op = operation_of(envelope);
                 let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
@@ -68,47 +68,47 @@ impl Recorder {
         })
     }
 
-    pub fn after_request(&mut self, sim: &Simulation, node: NodeId, write: PendingWrite) {
+    pub fn after_request(&mut self, world: &World, node: NodeId, write: PendingWrite) {
         match write {
-            PendingWrite::Removal(cause) => self.record_keys(sim, node, cause),
+            PendingWrite::Removal(cause) => self.record_keys(world, node, cause),
             PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
-                if sim.version_at(node, &key) == Some(entry.version) {
-                    let event = || store_event(sim, node, &key, Some(&entry), cause);
-                    self.tape.push(GroupId::Operation(op), sim.now, event);
+                if world.version_at(node, &key) == Some(entry.version) {
+                    let event = || store_event(world, node, &key, Some(&entry), cause);
+                    self.tape.push(GroupId::Operation(op), world.now, event);
                     // That event may be dropped with its operation, so a followed key gets another one later.
                     if self.follows(&key) {
                         self.typed.unrecorded.insert((node, key), entry);
                     }
                 }
             }
-            PendingWrite::Put { key, entry, cause, .. } => self.record_key(sim, node, &key, Some(entry), cause),
+            PendingWrite::Put { key, entry, cause, .. } => self.record_key(world, node, &key, Some(entry), cause),
             PendingWrite::Copy(entries) => {
                 for (key, entry) in entries {
-                    self.record_key(sim, node, &key, Some(entry), "copy");
+                    self.record_key(world, node, &key, Some(entry), "copy");
                 }
             }
         }
     }
 
-    pub fn record_untyped_writes(&mut self, sim: &Simulation) {
+    pub fn record_untyped_writes(&mut self, world: &World) {
         while let Some(((node, key), entry)) = self.typed.unrecorded.pop_first() {
-            self.record_key(sim, node, &key, Some(entry), "earlier");
+            self.record_key(world, node, &key, Some(entry), "earlier");
         }
     }
 
-    pub fn record_keys(&mut self, sim: &Simulation, node: NodeId, cause: &'static str) {
+    pub fn record_keys(&mut self, world: &World, node: NodeId, cause: &'static str) {
         let keys: Vec<Key> = self.typed.keys.iter().map(|(key, _)| key.clone()).collect();
         for key in keys {
             let cause = if self.typed.unrecorded.contains_key(&(node, key.clone())) { "earlier" } else { cause };
-            self.record_key(sim, node, &key, None, cause);
+            self.record_key(world, node, &key, None, cause);
         }
     }
 
     /// Records the version of a typed key that a running node holds, unless the recording has it.
-    fn record_key(&mut self, sim: &Simulation, node: NodeId, key: &Key, arrived: Option<Entry>, cause: &'static str) {
+    fn record_key(&mut self, world: &World, node: NodeId, key: &Key, arrived: Option<Entry>, cause: &'static str) {
         let TypedKeys { keys, events, .. } = &mut self.typed;
         let Some((_, versions)) = keys.iter_mut().rfind(|(known, _)| known == key) else { return };
-        let held = sim.version_at(node, key);
+        let held = world.version_at(node, key);
         let recorded = versions.get(&node).copied();
         let oldest = events.front().map_or(0, |event| event.sequence);
         let cause = if recorded.map(|(version, _)| version) != held {
@@ -122,8 +122,8 @@ impl Recorder {
 
         // The entry that has just arrived is preferred, since the store cannot be asked for one that is only staged.
         let arrived = arrived.filter(|entry| Some(entry.version) == held);
-        let Some(entry) = arrived.map(Some).or_else(|| sim.entry_at(node, key)) else { return };
-        let event = self.tape.timed(sim.now, store_event(sim, node, key, entry.as_ref(), cause));
+        let Some(entry) = arrived.map(Some).or_else(|| world.entry_at(node, key)) else { return };
+        let event = self.tape.timed(world.now, store_event(world, node, key, entry.as_ref(), cause));
         match entry {
             Some(entry) => versions.insert(node, (entry.version, event.sequence)),
             None => versions.remove(&node),
@@ -132,7 +132,7 @@ impl Recorder {
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged: reading it would
     /// write it early, and so change what a crash takes.
     fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
@@ -150,10 +150,10 @@ impl Simulation {
     }
 }
 
-fn store_event(sim: &Simulation, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
+fn store_event(world: &World, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
     let version = entry.map(|entry| AsText(entry.version));
     let value = entry.and_then(|entry| entry.value.as_ref()).map(ShortValue::text);
-    RecordedEvent::Store { node: sim.shared_label(node), key: text(key), version, value, cause }
+    RecordedEvent::Store { node: world.shared_label(node), key: text(key), version, value, cause }
 }
 
 const MAX_KEYS: usize = 64;

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use super::state::RateLimit;
 use super::tape::Tape;
 use crate::api::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
-use crate::cluster::host::Host;
-use crate::cluster::{Simulation, push_bounded};
+use crate::cluster::world::host::Host;
+use crate::cluster::{World, push_bounded};
 use crate::protocol::election::HardState;
 use crate::storage::log::{LogFollower, LogIdentity};
 use crate::storage::record::{Record, RecordBody};
@@ -35,31 +35,31 @@ struct LogTail {
 }
 
 impl LogRecorder {
-    pub fn on_commit(&mut self, sim: &Simulation, tape: &mut Tape) {
+    pub fn on_commit(&mut self, world: &World, tape: &mut Tape) {
         self.limit.has_changed = true;
         if self.commits_left > 0 {
             self.commits_left -= 1;
-            self.record(sim, tape, true);
+            self.record(world, tape, true);
         }
     }
 
     /// Records the logs that have changed, as often as the limit allows.
-    pub fn record(&mut self, sim: &Simulation, tape: &mut Tape, is_forced: bool) {
+    pub fn record(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.limit.has_changed |= is_forced;
         let is_forced = is_forced && self.limit.forced < MAX_FORCED_BYTES;
-        self.limit.run(sim.now, is_forced, || {
-            let share = if is_forced { RECORDS_OF_ALL_NODES / sim.nodes.len().max(1) } else { 0 };
+        self.limit.run(world.now, is_forced, || {
+            let share = if is_forced { RECORDS_OF_ALL_NODES / world.nodes.len().max(1) } else { 0 };
             let wanted = share.clamp(MIN_RECORDS, MAX_RECORDS);
-            self.tails.resize_with(sim.nodes.len(), LogTail::default);
-            let tails = self.tails.iter_mut().zip(sim.nodes.values());
-            tape.keep(sim.now, tails.filter_map(|(tail, host)| tail.update(sim, host, wanted)))
+            self.tails.resize_with(world.nodes.len(), LogTail::default);
+            let tails = self.tails.iter_mut().zip(world.nodes.values());
+            tape.keep(world.now, tails.filter_map(|(tail, host)| tail.update(world, host, wanted)))
         });
     }
 }
 
 impl LogTail {
     /// Returns the event after which the recording has the last `wanted` records, unless it has them.
-    fn update(&mut self, sim: &Simulation, host: &Host, wanted: usize) -> Option<RecordedEvent> {
+    fn update(&mut self, world: &World, host: &Host, wanted: usize) -> Option<RecordedEvent> {
         let size = host.process.as_ref().map(|process| process.replica().store().stats().log_bytes);
         // A start may cut the log, and a tail may now stand for another node. Then the log is read from its beginning.
         let is_same_process =
@@ -71,7 +71,7 @@ impl LogTail {
         let seen = Some((host.generation, size));
         let has_changed = self.seen != seen;
         self.seen = seen;
-        let added = if has_changed { self.read(sim) } else { Some(0) };
+        let added = if has_changed { self.read(world) } else { Some(0) };
 
         // The event continues the recording only if the new records fit into it, and make up `wanted` with the recorded
         // ones. Otherwise it begins anew with the last `wanted` records.
@@ -88,11 +88,11 @@ impl LogTail {
     }
 
     /// Returns the number of new records; `None` if the log was read from its beginning.
-    fn read(&mut self, sim: &Simulation) -> Option<usize> {
-        let identity = LogIdentity { directory: self.node.to_string(), uid: sim.dir.uid(&self.node) };
+    fn read(&mut self, world: &World) -> Option<usize> {
+        let identity = LogIdentity { directory: self.node.to_string(), uid: world.dir.uid(&self.node) };
         let mut last = VecDeque::new();
         let mut count = 0;
-        let continues = self.follower.read(&*sim.dir.disk(), &identity, &mut |record| {
+        let continues = self.follower.read(&*world.dir.disk(), &identity, &mut |record| {
             count += 1;
             push_bounded(&mut last, record, MAX_RECORDS);
         });
@@ -102,13 +102,13 @@ impl LogTail {
             self.total = 0;
         }
         self.total += count;
-        self.records.extend(last.into_iter().map(|record| describe(sim, record)));
+        self.records.extend(last.into_iter().map(|record| describe(world, record)));
         self.records.drain(..self.records.len().saturating_sub(MAX_RECORDS));
         continues.then_some(count)
     }
 }
 
-fn describe(sim: &Simulation, Record { sequence, epoch, body, .. }: Record) -> LogRecord {
+fn describe(world: &World, Record { sequence, epoch, body, .. }: Record) -> LogRecord {
     let (kind, text) = match body {
         RecordBody::Version { key, entry } => {
             let kind = if entry.value.is_some() { "put" } else { "delete" };
@@ -124,7 +124,7 @@ fn describe(sim: &Simulation, Record { sequence, epoch, body, .. }: Record) -> L
         RecordBody::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(&encoded).unwrap_or_default();
-            let vote = vote.map(|node| format!(", vote for {}", sim.label(node))).unwrap_or_default();
+            let vote = vote.map(|node| format!(", vote for {}", world.label(node))).unwrap_or_default();
             ("ballot", format!("term {term}{vote}"))
         }
         RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),

@@ -6,7 +6,7 @@ use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
 use crate::api::recording::{Label, NodeView, RecordedEvent, figures_event, network_event, view_of};
-use crate::cluster::Simulation;
+use crate::cluster::World;
 use crate::types::{NodeId, Time};
 
 #[derive(Debug, Default)]
@@ -52,65 +52,68 @@ impl RateLimit {
 
 impl StateRecorder {
     /// Records the ring, the faults and the state of each node, where they have changed.
-    pub fn record_shape(&mut self, sim: &Simulation, tape: &mut Tape) {
-        let ring = RecordedEvent::ring(&sim.topology);
-        tape.keep(sim.now, if_new(self.ring.replace(ring.clone()), ring));
+    pub fn record_shape(&mut self, world: &World, tape: &mut Tape) {
+        let ring = RecordedEvent::ring(&world.topology);
+        tape.keep(world.now, if_new(self.ring.replace(ring.clone()), ring));
 
-        let old = std::mem::replace(&mut self.faults, sim.faults());
+        let old = std::mem::replace(&mut self.faults, world.faults());
         let new = &self.faults;
-        tape.keep(sim.now, if_new(Some(network_event(&old)), network_event(new)));
+        tape.keep(world.now, if_new(Some(network_event(&old)), network_event(new)));
 
-        self.nodes.retain(|id, _| sim.nodes.contains_key(id));
-        for (id, host) in sim.nodes.iter() {
-            let faults = sim.faults_of(*id).iter().map(Fault::short).collect();
-            let node = RecordedEvent::Node { node: host.label.clone(), state: sim.state(*id), faults };
-            tape.keep(sim.now, if_new(self.nodes.insert(*id, node.clone()), node));
+        self.nodes.retain(|id, _| world.nodes.contains_key(id));
+        for (id, host) in world.nodes.iter() {
+            let faults = world.faults_of(*id).iter().map(Fault::short).collect();
+            let node = RecordedEvent::Node { node: host.label.clone(), state: world.state(*id), faults };
+            tape.keep(world.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
 
         let ended =
             old.iter().filter(|fault| !new.contains(fault)).map(|fault| mark("heal", format!("ended: {fault}")));
         let begun = new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark("fault", fault.to_string()));
-        tape.keep(sim.now, ended.chain(begun));
+        tape.keep(world.now, ended.chain(begun));
 
         self.figures_limit.has_changed = true;
         self.views_limit.has_changed = true;
     }
 
     /// Records the figures and views that have changed, as often as their limits allow.
-    pub fn record_details(&mut self, sim: &Simulation, tape: &mut Tape, is_forced: bool) {
-        let label = |id| sim.shared_label(id);
-        self.figures_limit.run(sim.now, is_forced, || {
-            let figures = sim.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
-            tape.keep(sim.now, figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)))
+    pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        let label = |id| world.shared_label(id);
+        self.figures_limit.run(world.now, is_forced, || {
+            let figures = world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
+            tape.keep(
+                world.now,
+                figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)),
+            )
         });
 
-        self.views_limit.run(sim.now, is_forced, || {
+        self.views_limit.run(world.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
             // Nodes with equal views share one event.
             let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
-            for (id, name, process) in sim.running() {
-                let view = view_of(&process.node, sim.monotonic(), label);
+            for (id, name, process) in world.running() {
+                let view = view_of(&process.node, world.monotonic(), label);
                 if old.get(name) != Some(&view) {
                     changed.entry(view.clone()).or_default().push(label(id));
                 }
                 self.views.insert(label(id), view);
             }
-            tape.keep(sim.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
+            tape.keep(world.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
         });
     }
 }
 
 impl Recorder {
     /// Notices that a node has learned of another leader or term. No trace event tells of that.
-    pub fn after_agent(&mut self, sim: &Simulation, id: NodeId) {
-        let (Some(agent), Some(host)) = (sim.agent(id), sim.nodes.get(&id)) else { return };
+    pub fn after_agent(&mut self, world: &World, id: NodeId) {
+        let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
         let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
         self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
     }
 }
 
 #[doc(hidden)]
-impl Simulation {
+impl World {
     /// Returns the events that describe the present state.
     pub fn state_events(&self) -> Vec<RecordedEvent> {
         let (mut state, mut tape) = (StateRecorder::default(), Tape::default());

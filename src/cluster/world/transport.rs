@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use super::BOOTED_BEFORE;
 use super::host::{HostProcess, is_in_own_topology};
-use super::record::recorder::UNRECORDED;
-use super::simulation::BOOTED_BEFORE;
-use super::{Cluster, NodeId, Probe, SimEvent};
 use crate::api::Error;
 use crate::api::latency::Latency;
-use crate::cluster::delays::Delays;
-use crate::cluster::network::{MessageFate, Traffic, times};
+use crate::cluster::record::recorder::UNRECORDED;
 use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::world::delays::Delays;
+use crate::cluster::world::network::{MessageFate, Traffic, times};
+use crate::cluster::{Cluster, NodeId, Probe, SimEvent};
 use crate::node::{CommitResult, Durability, Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
@@ -24,7 +24,7 @@ use crate::types::rng::Rng;
 
 /// The delays that [`Cluster::set_delays`] has set.
 #[derive(Debug)]
-pub(super) struct RequestDelays {
+pub(crate) struct RequestDelays {
     delays: Delays,
     data_centres: BTreeMap<NodeId, usize>,
     rng: Rng,
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     /// Calls `act` on a node and carries out its outputs. Returns `None` if the node is down.
-    pub(super) fn with_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
+    pub(crate) fn with_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
         let result = self.step_node(id, act)?;
         self.handle_outputs(id);
         Some(result)
@@ -68,17 +68,17 @@ impl Cluster {
     /// Calls `act` on a node and leaves its outputs queued, so that observers can look first.
     fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
         let now = self.time_at(id);
-        self.simulation.process_mut(id).map(|process| act(&mut process.node, &now))
+        self.world.process_mut(id).map(|process| act(&mut process.node, &now))
     }
 
     /// Carries out all outputs of a node, then schedules its next commit and its next timer.
-    pub(super) fn handle_outputs(&mut self, id: NodeId) {
+    pub(crate) fn handle_outputs(&mut self, id: NodeId) {
         // All nodes share one buffer. A nested call finds it taken, and uses a new one.
         let mut outputs = std::mem::take(&mut self.outputs);
         let now = self.now;
 
         // Handling an output may call the node again, or remove it. So each round looks the node up anew.
-        while let Some(host) = self.simulation.nodes.get_mut(&id) {
+        while let Some(host) = self.world.nodes.get_mut(&id) {
             let generation = host.generation;
             let Some(mut process) = host.process.as_mut() else { break };
             process.node.swap_outputs(&mut outputs);
@@ -86,7 +86,7 @@ impl Cluster {
             if outputs.is_empty() {
                 if let Some(durability) = process.node.begin_commit() {
                     self.schedule_commit(id, generation, durability);
-                    let Some(same) = self.simulation.process_mut(id) else { break };
+                    let Some(same) = self.world.process_mut(id) else { break };
                     process = same;
                 }
 
@@ -119,10 +119,10 @@ impl Cluster {
         let ends = self.now.plus(delay);
 
         if slowness > 1.0
-            && let Some(host) = self.simulation.nodes.get_mut(&id)
+            && let Some(host) = self.world.nodes.get_mut(&id)
         {
             host.slow_until = ends;
-            self.simulation.faults.slow_until = self.faults.slow_until.max(ends);
+            self.world.faults.slow_until = self.faults.slow_until.max(ends);
         }
 
         if syncs {
@@ -134,11 +134,11 @@ impl Cluster {
 
     /// Returns the process of a node, unless it has been killed or replaced since `generation`.
     fn same_process(&mut self, id: NodeId, generation: u64) -> Option<&mut HostProcess> {
-        self.simulation.nodes.get_mut(&id).filter(|host| host.generation == generation)?.process.as_mut()
+        self.world.nodes.get_mut(&id).filter(|host| host.generation == generation)?.process.as_mut()
     }
 
     /// Completes a commit, which releases the replies that waited for it.
-    pub(super) fn on_committed(&mut self, id: NodeId, generation: u64) {
+    pub(crate) fn on_committed(&mut self, id: NodeId, generation: u64) {
         if self.same_process(id, generation).is_none() {
             return;
         }
@@ -158,7 +158,7 @@ impl Cluster {
         self.handle_outputs(id);
     }
 
-    pub(super) fn on_timer(&mut self, id: NodeId, generation: u64) {
+    pub(crate) fn on_timer(&mut self, id: NodeId, generation: u64) {
         let Some(process) = self.same_process(id, generation) else { return };
         process.timer = None;
 
@@ -168,7 +168,7 @@ impl Cluster {
         let before = if may_collect { tombstones(self) } else { 0 };
 
         self.with_node(id, Node::on_time);
-        self.record(|recorder, simulation| recorder.after_agent(simulation, id));
+        self.record(|recorder, world| recorder.after_agent(world, id));
         if before > 0 {
             self.checkers.hit(Probe::TombstoneCollected, before.saturating_sub(tombstones(self)));
         }
@@ -178,35 +178,35 @@ impl Cluster {
     fn send(&mut self, mut envelope: Envelope) {
         let Envelope { from, to, request_id, .. } = envelope;
         self.observe_outgoing(&envelope);
-        let number = self.record(|recorder, simulation| recorder.on_send(simulation, &envelope)).unwrap_or(UNRECORDED);
+        let number = self.record(|recorder, world| recorder.on_send(world, &envelope)).unwrap_or(UNRECORDED);
         if !envelope.travels() {
             self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
         }
 
         self.note_message(&envelope, [from, to], "send", envelope.digest());
-        self.checkers.on_send(&self.simulation, &envelope);
+        self.checkers.on_send(&self.world, &envelope);
 
         let mut is_damaged = false;
         if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
-            && let Some(damaged) = self.simulation.network.damage(bytes)
+            && let Some(damaged) = self.world.network.damage(bytes)
         {
             *bytes = damaged.into();
             is_damaged = true;
         }
 
         let traffic = if matches!(request_id, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
-        let (delay, again) = match self.simulation.network.send(from, to, traffic) {
+        let (delay, again) = match self.world.network.send(from, to, traffic) {
             MessageFate::Dropped => return self.note_end(&envelope, number, "drop"),
             MessageFate::Cut => return self.note_end(&envelope, number, "cut"),
             MessageFate::InFlight { delay, again } => (delay, again),
         };
 
         if envelope.body.data_bytes() > self.config.limits.frame_bytes {
-            self.checkers.on_too_long(&self.simulation, &envelope);
+            self.checkers.on_too_long(&self.world, &envelope);
             // The network has counted the duplicate too.
             if again.is_some() {
-                self.simulation.network.arrived(false);
+                self.world.network.arrived(false);
             }
             return self.lose_message(&envelope, number, "drop");
         }
@@ -229,7 +229,7 @@ impl Cluster {
         match (&envelope.body, envelope.request_id) {
             (Body::Request(request), RequestId::Change { change, .. }) => {
                 if let Some(tracker) = self.changes.tracker_mut(change) {
-                    tracker.on_request(envelope.to, request, self.simulation.now);
+                    tracker.on_request(envelope.to, request, self.world.now);
                 }
             }
             (Body::Answer(Err(refusal)), _) => {
@@ -241,15 +241,15 @@ impl Cluster {
             }
             _ => {}
         }
-        self.checkers.on_reply(&self.simulation, envelope);
+        self.checkers.on_reply(&self.world, envelope);
     }
 
     /// Delivers a message, or drops it if its receiver is down.
-    pub(super) fn arrive(&mut self, envelope: Envelope, is_damaged: bool, number: u32) {
+    pub(crate) fn arrive(&mut self, envelope: Envelope, is_damaged: bool, number: u32) {
         let id = envelope.to;
         let is_up = !self.is_down(id);
         if envelope.travels() {
-            self.simulation.network.arrived(is_up);
+            self.world.network.arrived(is_up);
         }
         if !is_up {
             return self.note_end(&envelope, number, "drop");
@@ -257,7 +257,7 @@ impl Cluster {
 
         self.note_end(&envelope, number, if envelope.travels() { "deliver" } else { "local" });
         if let Some(version) = envelope.body.version() {
-            self.simulation.newest = self.newest.max(version);
+            self.world.newest = self.newest.max(version);
         }
 
         if self.process(id).is_some_and(|process| process.node.distrusts(&envelope)) {
@@ -282,8 +282,8 @@ impl Cluster {
         let id = envelope.to;
 
         // The node consumes the message, so everything that is needed afterwards is taken from it first.
-        self.checkers.before_request(&self.simulation, id, request);
-        let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.simulation, &envelope));
+        self.checkers.before_request(&self.world, id, request);
+        let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.world, &envelope));
         let sender = (envelope.from, envelope.request_id);
         let may_end_recovery = matches!(request, Request::Restored { .. }) && self.is_recovering(id);
         if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
@@ -291,21 +291,21 @@ impl Cluster {
         }
         let is_get = matches!(request, Request::Get { .. });
         let refusals = self.refusals;
-        let write = self.record(|recorder, simulation| recorder.before_request(simulation, &envelope));
+        let write = self.record(|recorder, world| recorder.before_request(world, &envelope));
 
         self.step_node(id, |node, now| node.receive(now, envelope));
 
         if let Some(Some(write)) = write {
-            self.record(|recorder, simulation| recorder.after_request(simulation, id, write));
+            self.record(|recorder, world| recorder.after_request(world, id, write));
         }
-        self.checkers.after_merge(&self.simulation, id, sender, incoming.unwrap_or_default());
+        self.checkers.after_merge(&self.world, id, sender, incoming.unwrap_or_default());
         if may_end_recovery && !self.is_recovering(id) {
-            self.checkers.on_restored(&self.simulation, id);
+            self.checkers.on_restored(&self.world, id);
         }
 
         self.handle_outputs(id);
         // A refused get has read no value. A refusal is counted when it is sent, so this must follow the outputs.
-        if let Some(process) = self.simulation.process_mut(id) {
+        if let Some(process) = self.world.process_mut(id) {
             process.values_read += u64::from(is_get && self.refusals == refusals);
         }
     }
@@ -315,15 +315,15 @@ impl Cluster {
         let Body::Agent(message) = &envelope.body else { return };
         let id = envelope.to;
 
-        let before = self.checkers.before_message(&self.simulation, id, message, is_damaged);
-        if let Some(process) = self.simulation.process_mut(id) {
+        let before = self.checkers.before_message(&self.world, id, message, is_damaged);
+        if let Some(process) = self.world.process_mut(id) {
             process.damaged_heard += u64::from(is_damaged);
         }
 
         self.step_node(id, |node, now| node.receive(now, envelope));
 
-        self.record(|recorder, simulation| recorder.after_agent(simulation, id));
-        self.checkers.after_message(&self.simulation, id, before);
+        self.record(|recorder, world| recorder.after_agent(world, id));
+        self.checkers.after_message(&self.world, id, before);
         self.handle_outputs(id);
     }
 
@@ -346,13 +346,13 @@ impl Cluster {
         if let Some((hint, delivered_before)) = hint
             && self.process(id).map(delivered) > Some(delivered_before)
         {
-            self.checkers.on_hint_delivered(&self.simulation, id, hint);
+            self.checkers.on_hint_delivered(&self.world, id, hint);
         }
     }
 
     /// Shows a replica's answer to the checkers and the metrics, just before its receiver handles it.
     fn observe_answer(&mut self, &Envelope { from, to, request_id, ref body, .. }: &Envelope) {
-        let Some(HostProcess { node, .. }) = self.simulation.process(to) else { return };
+        let Some(HostProcess { node, .. }) = self.world.process(to) else { return };
         if request_id.run().is_some_and(|run| run != node.run()) {
             // The answer is meant for an earlier process of this node.
             self.clients.metrics.late_answers += 1;
@@ -362,13 +362,13 @@ impl Cluster {
         match (body, request_id) {
             (Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })), _) => {
                 let Some(task) = node.task_of(&request_id) else { return };
-                self.checkers.check_entry(&self.simulation, from, task.key(), entry);
+                self.checkers.check_entry(&self.world, from, task.key(), entry);
             }
             (Body::Answer(Ok(Reply::Stored { .. })), RequestId::Task { .. }) => {
                 let Some(task) = node.task_of(&request_id) else { return };
                 match task.write() {
                     // The write was recorded when its client got the answer, so a later confirmation is added here.
-                    Some((key, version)) if task.is_answered() && self.simulation.keeps_confirmed(from, key) => {
+                    Some((key, version)) if task.is_answered() && self.world.keeps_confirmed(from, key) => {
                         self.checkers.acks.on_confirmed(key, version, from);
                     }
                     // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
@@ -378,7 +378,7 @@ impl Cluster {
             }
             (Body::Answer(Ok(Reply::Stored { .. })), RequestId::Hint { id, .. }) => {
                 let Some((target, key, version)) = node.hints().kept(id) else { return };
-                if target == from && self.simulation.keeps_confirmed(from, key) {
+                if target == from && self.world.keeps_confirmed(from, key) {
                     self.checkers.acks.on_confirmed(key, version, from);
                 }
             }
@@ -393,7 +393,7 @@ impl Cluster {
                 self.on_version(id, operation, &key, &entry, replicas);
             }
             NodeEvent::Adopted => {
-                let Some(process) = self.simulation.process_mut(id) else { return };
+                let Some(process) = self.world.process_mut(id) else { return };
                 process.is_serving = is_in_own_topology(&process.node);
             }
             NodeEvent::Replanned(epoch) => self.note(TraceEvent { number: epoch.0, ..self.event_at(id, "replan") }),
@@ -404,7 +404,7 @@ impl Cluster {
             }
             NodeEvent::RolledBack { witness } => {
                 self.note(TraceEvent { what: "log rolled back", peer: Some(witness), ..self.event_at(id, "fault") });
-                self.checkers.on_rollback_noticed(&self.simulation, id);
+                self.checkers.on_rollback_noticed(&self.world, id);
             }
             NodeEvent::Maintained(is_done) => {
                 self.note(TraceEvent { what: if is_done { "" } else { "failed" }, ..self.event_at(id, "upkeep") });
@@ -414,14 +414,14 @@ impl Cluster {
     }
 
     /// Loses a message that the network has already accepted.
-    pub(super) fn lose_message(&mut self, envelope: &Envelope, number: u32, kind: &'static str) {
-        self.simulation.network.arrived(false);
+    pub(crate) fn lose_message(&mut self, envelope: &Envelope, number: u32, kind: &'static str) {
+        self.world.network.arrived(false);
         self.note_end(envelope, number, kind);
     }
 
     /// Records that a message has arrived or is lost.
     fn note_end(&mut self, envelope: &Envelope, number: u32, kind: &'static str) {
-        self.record(|recorder, simulation| recorder.on_arrive(simulation, envelope, number, kind));
+        self.record(|recorder, world| recorder.on_arrive(world, envelope, number, kind));
         self.note_message(envelope, [envelope.to, envelope.from], kind, 0);
     }
 

@@ -1,16 +1,26 @@
 //! The state of a simulated cluster, with the lookups and clocks that all other files use.
 
+pub(crate) mod delays;
+pub(super) mod disks;
+pub(super) mod event;
+pub(super) mod faults;
+pub(super) mod host;
+pub(super) mod lifecycle;
+pub(super) mod network;
+pub(super) mod queue;
+pub(super) mod transport;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::disks::ClusterDir;
+use self::faults::Faults;
+use self::host::{Host, HostProcess, NodeMap};
 use super::ClusterConfig;
-use super::data_dir::ClusterDir;
-use super::faults::Faults;
-use super::host::{Host, HostProcess, NodeMap};
 use crate::api::Error;
 use crate::api::latency::Latency;
-use crate::cluster::network::Network;
 use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::world::network::Network;
 use crate::node::Now;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
@@ -18,30 +28,30 @@ use crate::storage::store::Store;
 use crate::types::{NodeId, Time, Version};
 
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
-pub(super) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
+pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
 
 /// The state of a cluster at one moment: hosts, network and faults. Only the [`Cluster`](super::Cluster) changes it.
 #[derive(Debug)]
-pub struct Simulation {
-    pub(super) config: ClusterConfig,
-    pub(super) dir: ClusterDir,
-    pub(super) now: Time,
-    pub(super) network: Network,
-    pub(super) nodes: NodeMap,
+pub struct World {
+    pub(crate) config: ClusterConfig,
+    pub(crate) dir: ClusterDir,
+    pub(crate) now: Time,
+    pub(crate) network: Network,
+    pub(crate) nodes: NodeMap,
     /// The label of every node that ever existed, for the trace.
-    pub(super) labels: BTreeMap<NodeId, Arc<str>>,
+    pub(crate) labels: BTreeMap<NodeId, Arc<str>>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
-    pub(super) had_incarnations: BTreeMap<NodeId, u64>,
+    pub(crate) had_incarnations: BTreeMap<NodeId, u64>,
     /// The newest committed topology. A node's own topology may be older.
-    pub(super) topology: Arc<Topology>,
-    pub(super) faults: Faults,
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) faults: Faults,
     /// The newest version that a node has issued or found.
-    pub(super) newest: Version,
+    pub(crate) newest: Version,
     /// True if all clients come through one process; see [`serving`](super::serving).
-    pub(super) is_served: bool,
+    pub(crate) is_served: bool,
 }
 
-impl Simulation {
+impl World {
     /// Returns the configuration. In a recovered cluster, `copies` and `vnodes` come from the directory.
     pub fn config(&self) -> &ClusterConfig {
         &self.config
@@ -78,41 +88,41 @@ impl Simulation {
         labels
     }
 
-    pub(super) fn event(&self, kind: &'static str) -> TraceEvent {
+    pub(crate) fn event(&self, kind: &'static str) -> TraceEvent {
         TraceEvent::new(self.now, kind)
     }
 
-    pub(super) fn event_at(&self, node: NodeId, kind: &'static str) -> TraceEvent {
+    pub(crate) fn event_at(&self, node: NodeId, kind: &'static str) -> TraceEvent {
         TraceEvent { node: Some(node), ..self.event(kind) }
     }
 
-    pub(super) fn label(&self, node: NodeId) -> String {
+    pub(crate) fn label(&self, node: NodeId) -> String {
         self.labels.get(&node).map_or_else(|| node.0.to_string(), |label| String::from(&**label))
     }
 
-    pub(super) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+    pub(crate) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
         nodes.into_iter().map(|node| self.label(*node)).collect()
     }
 
     /// Returns the ids of the hosts that pass `filter`, ascending.
-    pub(super) fn ids_where(&self, filter: impl Fn(NodeId, &Host) -> bool) -> Vec<NodeId> {
+    pub(crate) fn ids_where(&self, filter: impl Fn(NodeId, &Host) -> bool) -> Vec<NodeId> {
         self.nodes.iter().filter(|(id, host)| filter(**id, host)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the node with exactly this label, or E133.
-    pub(super) fn find(&self, label: &str) -> Result<NodeId, Error> {
+    pub(crate) fn find(&self, label: &str) -> Result<NodeId, Error> {
         let found = self.nodes.iter().find(|(_, host)| *host.label == *label).map(|(id, _)| *id);
         found.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.members() })
     }
 
-    /// Like [`Simulation::find`], but returns E136 if the node is down.
-    pub(super) fn find_running(&self, label: &str) -> Result<NodeId, Error> {
+    /// Like [`World::find`], but returns E136 if the node is down.
+    pub(crate) fn find_running(&self, label: &str) -> Result<NodeId, Error> {
         let id = self.find(label)?;
         if self.is_down(id) { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(id) }
     }
 
     /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that does not serve.
-    pub(super) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
+    pub(crate) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
         let id = self.find(label)?;
         match self.nodes.get(&id) {
             Some(host) if host.is_retiring => Err(Error::UnknownNode { label: label.into(), known: self.members() }),
@@ -121,50 +131,50 @@ impl Simulation {
         }
     }
 
-    pub(super) fn process(&self, id: NodeId) -> Option<&HostProcess> {
+    pub(crate) fn process(&self, id: NodeId) -> Option<&HostProcess> {
         self.nodes.get(&id)?.process.as_ref()
     }
 
-    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
+    pub(crate) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
         self.nodes.get_mut(&id)?.process.as_mut()
     }
 
     /// Returns the processes of the nodes that are up.
-    pub(super) fn processes(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
+    pub(crate) fn processes(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
         self.nodes.iter().filter_map(|(id, host)| Some((*id, host.process.as_ref()?)))
     }
 
     /// Returns the store of a node that is up.
-    pub(super) fn store(&self, id: NodeId) -> Option<&Store> {
+    pub(crate) fn store(&self, id: NodeId) -> Option<&Store> {
         Some(self.process(id)?.replica().store())
     }
 
     /// Returns the error that has stopped the log of a node that is up.
-    pub(super) fn log_error(&self, id: NodeId) -> Option<StorageError> {
+    pub(crate) fn log_error(&self, id: NodeId) -> Option<StorageError> {
         self.store(id)?.failure()
     }
 
-    pub(super) fn is_down(&self, id: NodeId) -> bool {
+    pub(crate) fn is_down(&self, id: NodeId) -> bool {
         self.process(id).is_none()
     }
 
     /// Returns true if a node is up and not paused.
-    pub(super) fn is_responsive(&self, id: NodeId) -> bool {
+    pub(crate) fn is_responsive(&self, id: NodeId) -> bool {
         !self.is_down(id) && !self.faults.is_paused(id)
     }
 
     /// Returns true if a node is up and has lost data that is not restored yet.
-    pub(super) fn is_recovering(&self, id: NodeId) -> bool {
+    pub(crate) fn is_recovering(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(Host::is_recovering)
     }
 
     /// Returns true if a partition separates two nodes in at least one direction.
-    pub(super) fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
+    pub(crate) fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
 
     /// Returns E120 if every node that is up has a full disk. Then no node can take a write or vote.
-    pub(super) fn check_room(&self) -> Result<(), Error> {
+    pub(crate) fn check_room(&self) -> Result<(), Error> {
         if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
             return Ok(());
         }
@@ -175,24 +185,24 @@ impl Simulation {
     }
 
     /// Returns the readings of all clocks of a node.
-    pub(super) fn time_at(&self, node: NodeId) -> Now {
+    pub(crate) fn time_at(&self, node: NodeId) -> Now {
         // A served cluster shows each node the newest version, so that the next version is above all earlier ones.
         let newest = if self.is_served { self.newest } else { Version::ZERO };
         Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
     }
 
     /// Returns the monotonic time, which nodes use to measure durations. Skew does not affect it.
-    pub(super) fn monotonic(&self) -> Time {
+    pub(crate) fn monotonic(&self) -> Time {
         self.now.plus(BOOTED_BEFORE)
     }
 
     /// Returns the wall clock of a node: virtual time plus its skew.
-    pub(super) fn now_at(&self, node: NodeId) -> Time {
+    pub(crate) fn now_at(&self, node: NodeId) -> Time {
         Time(self.now.0.saturating_add_signed(self.faults.skew(node)))
     }
 
     /// Returns the time that a node uses for versions and expiry. In a served cluster all nodes share it.
-    pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
+    pub(crate) fn clients_now_at(&self, node: NodeId) -> Time {
         if self.is_served { self.now } else { self.now_at(node) }
     }
 }

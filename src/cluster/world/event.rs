@@ -12,12 +12,12 @@ use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Entry, Key, NodeId, RangeFloor, Time, TokenRange, Version};
 
 /// Marks the number of a message that belongs to no client operation.
-pub(super) const NO_OPERATION: u64 = 1 << 63;
+pub(crate) const NO_OPERATION: u64 = 1 << 63;
 
 /// An entry of the event queue.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would cost each an allocation")]
-pub(super) enum SimEvent {
+pub(crate) enum SimEvent {
     /// A message reaches its receiver, which is not told if it `is_damaged`. `number` identifies it in the recording.
     Arrive { envelope: Envelope, is_damaged: bool, number: u32 },
     /// The disk has finished a commit. A process of a later generation ignores it.
@@ -40,7 +40,7 @@ pub(super) enum SimEvent {
 
 impl SimEvent {
     /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
-    pub(super) fn node(&self) -> Option<NodeId> {
+    pub(crate) fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Arrive { envelope: Envelope { to, .. }, .. } => Some(to),
             Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
@@ -49,19 +49,19 @@ impl SimEvent {
     }
 
     /// Returns true for a message that is on its way through the network.
-    pub(super) fn is_in_flight(&self) -> bool {
+    pub(crate) fn is_in_flight(&self) -> bool {
         matches!(self, SimEvent::Arrive { envelope, .. } if envelope.travels())
     }
 }
 
 impl Envelope {
     /// Returns true if the message goes through the network. A node's message to itself does not.
-    pub(super) fn travels(&self) -> bool {
+    pub(crate) fn travels(&self) -> bool {
         self.from != self.to
     }
 
     /// Returns the number that the trace shows for the message.
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         match self.request_id {
             RequestId::Task { operation, .. } => operation.0,
             RequestId::Change { id, .. } | RequestId::Hint { id, .. } => id | NO_OPERATION,
@@ -70,7 +70,7 @@ impl Envelope {
     }
 
     /// Returns the type of the message in a few words.
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match &self.body {
             Body::Agent(AgentMessage::Gossip { .. }) => "gossip",
             Body::Agent(AgentMessage::Fetch) => "fetch topology",
@@ -84,7 +84,7 @@ impl Envelope {
     }
 
     /// Returns the key of a request for one key.
-    pub(super) fn key(&self) -> Option<&Key> {
+    pub(crate) fn key(&self) -> Option<&Key> {
         match &self.body {
             Body::Request(Request::Put { key, .. } | Request::Get { key, .. }) => Some(key),
             Body::Request(Request::Version { key, .. }) => Some(key),
@@ -93,7 +93,7 @@ impl Envelope {
     }
 
     /// Returns a hash of the contents.
-    pub(super) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let Digest(hash) = match &self.body {
             Body::Agent(AgentMessage::Gossip { bytes, leader }) => {
                 let (term, leader) = leader.unwrap_or((0, NodeId(0)));
@@ -113,14 +113,14 @@ impl Envelope {
     }
 
     /// Returns true for routine gossip and heartbeats. They count in the event hash, but the trace does not keep them.
-    pub(super) fn is_chatter(&self) -> bool {
+    pub(crate) fn is_chatter(&self) -> bool {
         use AgentMessage::{Election, Fetch, Gossip};
         use ElectionMessage::{Heartbeat, Progress};
         matches!(self.body, Body::Agent(Gossip { .. } | Fetch | Election(Heartbeat { .. } | Progress { .. })))
     }
 
     /// Adds the description of this message to a trace event. `peer` is the node at the other end.
-    pub(super) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
+    pub(crate) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
         let key = self.key().cloned();
         let version = self.body.version();
         TraceEvent { what: self.name(), peer: Some(peer), key, number: self.number(), version, ..event }

@@ -12,7 +12,7 @@
 //! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
 //! | [trap](Trap) | one chosen message is lost, delayed or repeated, or its node is killed; or a node dies before a sync |
 //!
-//! This file keeps track of the faults. The [network](crate::cluster::network) and each node's
+//! This file keeps track of the faults. The [network](crate::cluster::world::network) and each node's
 //! [disk wrapper](crate::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
 //! and outlive its process; a pause ends with the process.
 //!
@@ -22,10 +22,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{Cluster, NodeId, Probe, SimEvent, Simulation};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, HealReport, HealScope, KillStage};
 use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::{Cluster, NodeId, Probe, SimEvent, World};
 use crate::protocol::envelope::Envelope;
 use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
@@ -38,7 +38,7 @@ const MAX_WAITING: usize = 10_000;
 
 /// The faults that are on.
 #[derive(Debug, Default)]
-pub(super) struct Faults {
+pub(crate) struct Faults {
     partitions: Vec<Partition>,
     drop_percent: f64,
     duplicate_percent: f64,
@@ -47,9 +47,9 @@ pub(super) struct Faults {
     /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
     /// The lowest and the highest offset that any clock has had. Versions and floors outlive the fault.
-    pub(super) skew_range: (i64, i64),
+    pub(crate) skew_range: (i64, i64),
     /// The last time at which a clock was set back.
-    pub(super) clock_set_back: Time,
+    pub(crate) clock_set_back: Time,
     disks: BTreeMap<NodeId, DiskFault>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
@@ -58,9 +58,9 @@ pub(super) struct Faults {
     /// The last time at which a fault began or ended.
     changed: Time,
     /// The end of the last commit that a slow disk began. Healing the disk does not shorten that commit.
-    pub(super) slow_until: Time,
+    pub(crate) slow_until: Time,
     /// The last time at which a process started or ended, or the voters changed.
-    pub(super) last_disruption: Time,
+    pub(crate) last_disruption: Time,
 }
 
 /// The events that wait for a paused process.
@@ -111,15 +111,15 @@ pub enum TrapEffect {
 }
 
 impl Faults {
-    /// Returns true if [`Simulation::faults`] would list none. It does not allocate.
-    pub(super) fn are_off(&self) -> bool {
+    /// Returns true if [`World::faults`] would list none. It does not allocate.
+    pub(crate) fn are_off(&self) -> bool {
         let is_network_sound = self.is_network_reliable() && self.duplicate_percent == 0.0;
         let are_hosts_sound = self.slow.is_empty() && self.skew.is_empty() && self.disks.is_empty();
         is_network_sound && are_hosts_sound && self.paused.is_empty() && self.kills.is_empty()
     }
 
-    /// Returns true if [`Simulation::faults_of`] would list none for this node. It does not allocate.
-    pub(super) fn is_healthy(&self, id: NodeId) -> bool {
+    /// Returns true if [`World::faults_of`] would list none for this node. It does not allocate.
+    pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
         let is_host_faulty = self.slow.contains_key(&id) || self.skew.contains_key(&id) || self.disks.contains_key(&id);
         !is_host_faulty && !self.is_paused(id) && !self.kills.contains_key(&id)
     }
@@ -129,33 +129,33 @@ impl Faults {
     }
 
     /// Returns how far the clock of a node is ahead, in microseconds.
-    pub(super) fn skew(&self, node: NodeId) -> i64 {
+    pub(crate) fn skew(&self, node: NodeId) -> i64 {
         self.skew.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns true if any clock was ever skewed.
-    pub(super) fn were_clocks_wrong(&self) -> bool {
+    pub(crate) fn were_clocks_wrong(&self) -> bool {
         self.skew_range != (0, 0)
     }
 
     /// Returns the factor by which a node's commits are slower.
-    pub(super) fn disk_slowness(&self, node: NodeId) -> f64 {
+    pub(crate) fn disk_slowness(&self, node: NodeId) -> f64 {
         let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
         self.slow.get(&node).map_or(disk, |factor| factor * disk)
     }
 
-    pub(super) fn is_paused(&self, node: NodeId) -> bool {
+    pub(crate) fn is_paused(&self, node: NodeId) -> bool {
         !self.paused.is_empty() && self.paused.contains_key(&node)
     }
 
     /// Returns true if an event is for a paused process.
-    pub(super) fn delays(&self, event: &SimEvent) -> bool {
+    pub(crate) fn delays(&self, event: &SimEvent) -> bool {
         // This runs for every event, and usually no process is paused.
         !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
     }
 
     /// Returns the events that wait for paused processes.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
         self.paused.values().flat_map(|inbox| &inbox.events)
     }
 }
@@ -188,34 +188,34 @@ impl Cluster {
         let fault = self.partition_fault(&partition);
 
         if !self.faults.partitions.contains(&partition) {
-            self.simulation.faults.partitions.push(partition);
+            self.world.faults.partitions.push(partition);
         }
-        self.simulation.faults.changed = self.now;
-        self.simulation.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
-        self.checkers.on_faults_changed(&self.simulation);
+        self.world.faults.changed = self.now;
+        self.world.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
+        self.checkers.on_faults_changed(&self.world);
 
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
     /// Loses `percent` of all messages; 0 ends the fault.
     pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
-        self.simulation.faults.drop_percent = percent;
-        self.simulation.network.drop.probability = percent / 100.0;
+        self.world.faults.drop_percent = percent;
+        self.world.network.drop.probability = percent / 100.0;
         self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
     /// Delivers `percent` of all messages twice; 0 ends the fault.
     pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
-        self.simulation.faults.duplicate_percent = percent;
-        self.simulation.network.duplicate.probability = percent / 100.0;
+        self.world.faults.duplicate_percent = percent;
+        self.world.network.duplicate.probability = percent / 100.0;
         self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
     /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
     pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.simulation.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
+        self.world.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
         self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
     }
 
@@ -226,8 +226,8 @@ impl Cluster {
     }
 
     fn override_latency(&mut self, latency: Option<Latency>) {
-        self.simulation.network.set_latency(latency.clone());
-        self.simulation.faults.latency = latency;
+        self.world.network.set_latency(latency.clone());
+        self.world.faults.latency = latency;
         self.note_fault(None, "latency", 0, self.faults.latency.is_some());
     }
 
@@ -237,8 +237,8 @@ impl Cluster {
         // The fault outlives the process, so it can be ended while the node is down.
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
 
-        set_or_remove(&mut self.simulation.faults.slow, id, is_on.then_some(factor));
-        self.simulation.network.set_slow(id, factor);
+        set_or_remove(&mut self.world.faults.slow, id, is_on.then_some(factor));
+        self.world.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), is_on);
         Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
     }
@@ -260,9 +260,9 @@ impl Cluster {
 
     fn set_clock(&mut self, id: NodeId, us: i64) {
         let is_on = us != 0;
-        let faults = &mut self.simulation.faults;
+        let faults = &mut self.world.faults;
         if us < faults.skew(id) {
-            faults.clock_set_back = self.simulation.now;
+            faults.clock_set_back = self.world.now;
             self.checkers.values.on_clock_set_back(id);
         }
 
@@ -282,7 +282,7 @@ impl Cluster {
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         let is_on = fault.is_some();
-        set_or_remove(&mut self.simulation.faults.disks, id, fault);
+        set_or_remove(&mut self.world.faults.disks, id, fault);
         self.apply_disk_fault(id);
 
         let what = match fault {
@@ -301,8 +301,8 @@ impl Cluster {
     }
 
     /// Passes a node's disk fault to its disk wrapper.
-    pub(super) fn apply_disk_fault(&mut self, id: NodeId) {
-        let disk = self.simulation.dir.disk_of(&self.label(id));
+    pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
+        let disk = self.world.dir.disk_of(&self.label(id));
         disk.clear_faults();
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
@@ -319,7 +319,7 @@ impl Cluster {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
 
-        self.simulation.faults.paused.insert(id, PausedInbox::default());
+        self.world.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", 0, true);
         self.orphan_clients_of(id);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
@@ -328,7 +328,7 @@ impl Cluster {
     /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
     pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
         let id = self.find_running(label)?;
-        let inbox = self.simulation.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
+        let inbox = self.world.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
         self.note_fault(Some(id), "pause", waited, false);
 
@@ -339,8 +339,8 @@ impl Cluster {
     }
 
     /// Queues an event for its paused process.
-    pub(super) fn defer(&mut self, event: SimEvent) {
-        let Some(inbox) = event.node().and_then(|node| self.simulation.faults.paused.get_mut(&node)) else { return };
+    pub(crate) fn defer(&mut self, event: SimEvent) {
+        let Some(inbox) = event.node().and_then(|node| self.world.faults.paused.get_mut(&node)) else { return };
 
         // Only network messages can be lost. The node would never get a lost timer or commit again.
         if event.is_in_flight() {
@@ -354,8 +354,8 @@ impl Cluster {
     }
 
     /// Ends the pause of a process that has died. The waiting events are lost.
-    pub(super) fn discard_deferred(&mut self, id: NodeId) {
-        let inbox = self.simulation.faults.paused.remove(&id).unwrap_or_default();
+    pub(crate) fn discard_deferred(&mut self, id: NodeId) {
+        let inbox = self.world.faults.paused.remove(&id).unwrap_or_default();
         for event in inbox.events {
             self.discard(event);
         }
@@ -365,8 +365,8 @@ impl Cluster {
         if let SimEvent::Arrive { envelope, number, .. } = event
             && envelope.travels()
         {
-            self.simulation.network.arrived(false);
-            self.record(|recorder, simulation| recorder.on_arrive(simulation, &envelope, number, "drop"));
+            self.world.network.arrived(false);
+            self.record(|recorder, world| recorder.on_arrive(world, &envelope, number, "drop"));
             self.note(envelope.describe(self.event_at(envelope.to, "drop"), envelope.from));
         }
     }
@@ -376,22 +376,22 @@ impl Cluster {
     /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
     pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
         let id = self.find_running(label)?;
-        self.simulation.faults.kills.insert(id, (at, power_loss));
+        self.world.faults.kills.insert(id, (at, power_loss));
         self.note_fault(Some(id), at.description(), 0, true);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
     }
 
-    pub(super) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
+    pub(crate) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
         // The kill is an event of its own, because the outputs of a node are being handled right now.
-        for (&node, (at, _)) in &self.simulation.faults.kills {
+        for (&node, (at, _)) in &self.world.faults.kills {
             if at.stage() == stage {
-                self.queue.schedule(self.simulation.now, SimEvent::ScheduledKill { node });
+                self.queue.schedule(self.world.now, SimEvent::ScheduledKill { node });
             }
         }
     }
 
-    pub(super) fn on_scheduled_kill(&mut self, node: NodeId) {
-        if let Some((_, power_loss)) = self.simulation.faults.kills.remove(&node) {
+    pub(crate) fn on_scheduled_kill(&mut self, node: NodeId) {
+        if let Some((_, power_loss)) = self.world.faults.kills.remove(&node) {
             self.crash(node, power_loss);
         }
     }
@@ -405,14 +405,14 @@ impl Cluster {
     /// Sets a trap. It replaces one that waits for the same type of message at the same node.
     pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
         let node = self.find(&trap.node)?;
-        self.simulation.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
-        self.simulation.faults.traps.push((node, trap));
+        self.world.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
+        self.world.faults.traps.push((node, trap));
         Ok(())
     }
 
     /// Shows a message to the traps, and springs the first one that waits for it. Returns the message's new delay, or
     /// `None` if it is lost.
-    pub(super) fn spring_trap(&mut self, envelope: &Envelope, delay: Time, number: u32) -> Option<Time> {
+    pub(crate) fn spring_trap(&mut self, envelope: &Envelope, delay: Time, number: u32) -> Option<Time> {
         let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name()) else {
             return Some(delay);
         };
@@ -424,7 +424,7 @@ impl Cluster {
             }
             TrapEffect::Delay(more) => Some(delay.plus(more)),
             TrapEffect::Repeat(more) => {
-                self.simulation.network.count_duplicate();
+                self.world.network.count_duplicate();
                 let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
                 self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
                 Some(delay)
@@ -439,7 +439,7 @@ impl Cluster {
     }
 
     /// Shows the traps a sync of `node` that would be done at `ends`.
-    pub(super) fn spring_sync_trap(&mut self, node: NodeId, ends: Time) {
+    pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time) {
         let sprung = self.take_trap(&[node], Trap::DISK_SYNC);
         if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
             self.checkers.hit(Probe::CrashBeforeSync, 1);
@@ -449,7 +449,7 @@ impl Cluster {
 
     /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
     fn take_trap(&mut self, nodes: &[NodeId], name: &str) -> Option<(NodeId, Trap)> {
-        let traps = &mut self.simulation.faults.traps;
+        let traps = &mut self.world.faults.traps;
         let mut sprung = None;
         for (index, (node, trap)) in traps.iter_mut().enumerate() {
             if nodes.contains(node) && trap.message == name {
@@ -467,7 +467,7 @@ impl Cluster {
         Some((node, trap))
     }
 
-    pub(super) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
+    pub(crate) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
         if self.crash(node, power_loss) {
             self.checkers.hit(Probe::CrashAtMessage, 1);
             self.queue.schedule(self.now.plus(down_for), SimEvent::Reboot { node });
@@ -481,9 +481,9 @@ impl Cluster {
 
     /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.
     pub(crate) fn end_campaign_faults(&mut self) {
-        self.simulation.faults.traps.clear();
-        self.simulation.config.rare_branches = false;
-        for node in self.simulation.nodes.running_mut() {
+        self.world.faults.traps.clear();
+        self.world.config.rare_branches = false;
+        for node in self.world.nodes.running_mut() {
             node.set_rare_branches(false);
         }
         self.corrupt_gossip(0.0);
@@ -520,8 +520,8 @@ impl Cluster {
     fn end(&mut self, fault: &Fault) {
         match fault {
             Fault::Partition { .. } => {
-                self.simulation.faults.partitions.clear();
-                self.simulation.network.cuts.clear();
+                self.world.faults.partitions.clear();
+                self.world.network.cuts.clear();
                 self.note_fault(None, "partition", 0, false);
             }
             Fault::Drop { .. } => drop(self.drop_messages(0.0)),
@@ -534,26 +534,26 @@ impl Cluster {
             Fault::Pause { node } => drop(self.resume(node)),
             Fault::ScheduledKill { node, at, .. } => {
                 let Ok(id) = self.find(node) else { return };
-                self.simulation.faults.kills.remove(&id);
+                self.world.faults.kills.remove(&id);
                 self.note_fault(Some(id), at.description(), 0, false);
             }
         }
     }
 
     /// Drops the faults of a node that has left the cluster.
-    pub(super) fn forget_faults_of(&mut self, id: NodeId) {
+    pub(crate) fn forget_faults_of(&mut self, id: NodeId) {
         self.discard_deferred(id);
-        self.simulation.faults.slow.remove(&id);
-        self.simulation.faults.skew.remove(&id);
-        self.simulation.faults.disks.remove(&id);
-        self.simulation.faults.kills.remove(&id);
-        self.simulation.faults.traps.retain(|(node, _)| *node != id);
-        self.simulation.network.set_slow(id, 1.0);
+        self.world.faults.slow.remove(&id);
+        self.world.faults.skew.remove(&id);
+        self.world.faults.disks.remove(&id);
+        self.world.faults.kills.remove(&id);
+        self.world.faults.traps.retain(|(node, _)| *node != id);
+        self.world.network.set_slow(id, 1.0);
     }
 
     fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
-        self.simulation.faults.changed = self.now;
-        self.checkers.on_faults_changed(&self.simulation);
+        self.world.faults.changed = self.now;
+        self.checkers.on_faults_changed(&self.world);
         self.note(TraceEvent { node, what, number, ..self.event(if is_on { "fault" } else { "heal" }) });
     }
 
@@ -568,7 +568,7 @@ impl Cluster {
     }
 }
 
-impl Simulation {
+impl World {
     /// Returns the faults that are on: first those of the network, then those of each node.
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;
@@ -588,7 +588,7 @@ impl Simulation {
     }
 
     /// Returns the faults of one node.
-    pub(super) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
+    pub(crate) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
         let on = &self.faults;
         let node = || self.label(id);
 
@@ -601,13 +601,13 @@ impl Simulation {
     }
 
     /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
-    pub(super) fn network_sound_since(&self) -> Option<Time> {
+    pub(crate) fn network_sound_since(&self) -> Option<Time> {
         let is_sound = self.faults.is_network_reliable() && self.network.corrupt.probability <= 0.0;
         is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
     }
 
     /// Returns an upper bound of all times that a clock has shown so far.
-    pub(super) fn latest_clock(&self) -> Time {
+    pub(crate) fn latest_clock(&self) -> Time {
         // The range starts at (0, 0) and only grows, so its upper end is never negative.
         let (_, highest) = self.faults.skew_range;
         self.now.plus(Time(highest.unsigned_abs()))

@@ -14,12 +14,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::check::ack_history::UnsyncedLoss;
-use super::data_dir::files_remain;
 use super::host::Host;
-use super::{Cluster, NodeId, Probe};
 use crate::api::{DiskCorruption, Error, PowerLossReport, RestartReport};
+use crate::cluster::check::ack_history::UnsyncedLoss;
+use crate::cluster::data_dir::files_remain;
 use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::{Cluster, NodeId, Probe};
 use crate::node::{Durability, Node, NodeConfig};
 use crate::protocol::agent::Agent;
 use crate::protocol::hlc::is_from_future;
@@ -44,7 +44,7 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find(label)?;
-        self.checkers.probe_crash(&self.simulation, id);
+        self.checkers.probe_crash(&self.world, id);
         if !self.stop_process(id) {
             return Err(Error::NodeDown { label: label.to_owned() });
         }
@@ -60,11 +60,11 @@ impl Cluster {
         let id = self.find_running(label)?;
         self.stop_before_loss(id, "power loss");
 
-        let disk = self.simulation.dir.disk_of(label);
+        let disk = self.world.dir.disk_of(label);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
         // The new boot id comes first: a node that has lost data without knowing it would answer reads.
-        self.simulation.dir.count_power_loss(label)?;
+        self.world.dir.count_power_loss(label)?;
         let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
 
@@ -75,12 +75,12 @@ impl Cluster {
     /// Kills a node, and notes what it has, so that the checkers can tell what its disk loses next.
     fn stop_before_loss(&mut self, id: NodeId, what: &'static str) {
         let held = self.versions_and_floors_at(id);
-        self.checkers.probe_crash(&self.simulation, id);
+        self.checkers.probe_crash(&self.world, id);
         self.stop_process(id);
         self.checkers.on_power_loss(id);
 
-        if let Some(host) = self.simulation.nodes.get_mut(&id) {
-            host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
+        if let Some(host) = self.world.nodes.get_mut(&id) {
+            host.held_at_power_loss = Some((Arc::clone(&self.world.topology), held));
         }
         self.after_kill(id, what);
     }
@@ -104,11 +104,11 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down.
     pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find_running(label)?;
-        let image = self.simulation.dir.disk_of(label).durable_image(label);
+        let image = self.world.dir.disk_of(label).durable_image(label);
         let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
 
         let epoch = self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
-        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+        if let Some(host) = self.world.nodes.get_mut(&id) {
             host.backup = epoch.map(|epoch| (epoch, files));
         }
         Ok(())
@@ -134,7 +134,7 @@ impl Cluster {
 
         // The damage may erase the incarnation from the disk, so the checkers note it first.
         let incarnation = self.keep_incarnation(id);
-        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+        if let Some(host) = self.world.nodes.get_mut(&id) {
             host.was_disk_damaged = true;
         }
         if let Some(observer) = &mut self.checkers.observer {
@@ -150,7 +150,7 @@ impl Cluster {
         self.checkers.on_damage(id);
 
         // An injected disk fault would fail the simulator's own writes, so it is off until they are done.
-        let disk = self.simulation.dir.disk_of(label);
+        let disk = self.world.dir.disk_of(label);
         disk.clear_faults();
         let damaged = match damage {
             DiskCorruption::Rot => self.flip_a_bit(&*disk, label),
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
-    pub(super) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
+    pub(crate) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
         let id = self.find(label)?;
         if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
@@ -223,7 +223,7 @@ impl Cluster {
             Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
         });
         let is_refused = matches!(&started, Err(Error::Storage(error)) if error.is_damage());
-        self.checkers.on_restart(&self.simulation, id, is_refused);
+        self.checkers.on_restart(&self.world, id, is_refused);
         let (missing, log) = started?;
 
         self.checkers.hit(Probe::TornTail, u64::from(log.torn.is_some()));
@@ -243,14 +243,14 @@ impl Cluster {
 
     /// Tells the checkers what a restarted node has lost to a power loss or a corrupt disk.
     fn account_for_losses(&mut self, id: NodeId, has_noticed_damage: bool) {
-        let Some(host) = self.simulation.nodes.get_mut(&id) else { return };
+        let Some(host) = self.world.nodes.get_mut(&id) else { return };
         if host.was_disk_damaged && !has_noticed_damage {
             // The node took the damage for a torn tail, or runs on a backup. It may have lost a vote without knowing.
             host.has_lost_unnoticed = true;
             if let Some(observer) = &mut self.checkers.observer {
                 observer.elections.on_lost(id);
             }
-            if self.simulation.topology.record().voters == [id] {
+            if self.world.topology.record().voters == [id] {
                 // No other voter remembers the terms that it has led, so it may lead an earlier one next.
                 self.changes.term = 0;
             }
@@ -269,21 +269,21 @@ impl Cluster {
     }
 
     /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
-    pub(super) fn create_node(
+    pub(crate) fn create_node(
         &mut self,
         member: &Member,
         topology: Arc<Topology>,
         contact: Option<NodeId>,
     ) -> Result<(), Error> {
         let id = member.id;
-        self.simulation.dir.vacate(&member.label)?;
+        self.world.dir.vacate(&member.label)?;
         self.insert_host(member);
         self.checkers.on_created(id);
-        self.checkers.on_faults_changed(&self.simulation);
+        self.checkers.on_faults_changed(&self.world);
 
         let config = NodeConfig { topology, contact, ..self.node_config(id, &member.label) };
         if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
-            self.simulation.nodes.remove(&id);
+            self.world.nodes.remove(&id);
             return Err(match error {
                 Error::Storage(error) => error.during_creation().into(),
                 other => other,
@@ -294,20 +294,20 @@ impl Cluster {
         Ok(())
     }
 
-    pub(super) fn insert_host(&mut self, member: &Member) {
-        self.simulation.labels.insert(member.id, Arc::clone(&member.label));
-        self.simulation.nodes.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
+    pub(crate) fn insert_host(&mut self, member: &Member) {
+        self.world.labels.insert(member.id, Arc::clone(&member.label));
+        self.world.nodes.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
     }
 
-    pub(super) fn empty_topology(&self) -> Arc<Topology> {
+    pub(crate) fn empty_topology(&self) -> Arc<Topology> {
         Arc::new(Topology::empty(self.config.replicas, self.config.vnodes))
     }
 
     /// Returns the configuration of a node that starts from its log alone.
-    pub(super) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
+    pub(crate) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
         let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
         NodeConfig {
-            disk: self.simulation.dir.disk_of(label),
+            disk: self.world.dir.disk_of(label),
             id,
             label: label.into(),
             uid: self.dir.uid(label),
@@ -326,7 +326,7 @@ impl Cluster {
     }
 
     /// Opens a node on its disk and runs it on its host.
-    pub(super) fn start_process(
+    pub(crate) fn start_process(
         &mut self,
         config: NodeConfig,
         cache: &mut TopologyCache,
@@ -340,23 +340,23 @@ impl Cluster {
         node.set_asks_all_once(self.config.asks_all_once);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
-        self.simulation.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        self.world.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
         // The node's clock follows no version from the future.
         let is_followed = !is_from_future(newest, self.clients_now_at(id));
         self.checkers.values.on_started(id, if is_followed { newest } else { Version::ZERO });
 
-        self.simulation.faults.last_disruption = now;
-        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+        self.world.faults.last_disruption = now;
+        if let Some(host) = self.world.nodes.get_mut(&id) {
             host.start(node, now);
         }
-        self.checkers.on_faults_changed(&self.simulation);
+        self.checkers.on_faults_changed(&self.world);
         self.handle_outputs(id);
         Ok(recovered)
     }
 
     /// Like [`Cluster::end_process`], but first saves the progress of a change that the node leads.
     fn stop_process(&mut self, id: NodeId) -> bool {
-        if let Some((change, machine)) = self.simulation.agent(id).and_then(Agent::change) {
+        if let Some((change, machine)) = self.world.agent(id).and_then(Agent::change) {
             self.changes.on_abandoned(change, machine.moved().clone(), machine.percent());
         }
         self.end_process(id)
@@ -371,26 +371,26 @@ impl Cluster {
         }
 
         let was_up = !self.is_down(id);
-        if let Some(process) = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take()) {
-            self.simulation.faults.last_disruption = self.now;
+        if let Some(process) = self.world.nodes.get_mut(&id).and_then(|host| host.process.take()) {
+            self.world.faults.last_disruption = self.now;
             // The metrics cover the whole session, so the counts must outlive the process.
             self.clients.hints_of_gone.add(&process.node.end());
         }
-        self.checkers.on_faults_changed(&self.simulation);
+        self.checkers.on_faults_changed(&self.world);
         was_up
     }
 
     /// Saves and returns the incarnation on a disk that is about to lose it.
     fn keep_incarnation(&mut self, id: NodeId) -> u64 {
         let incarnation = self.incarnation_on_disk(id).unwrap_or_default();
-        let highest = self.simulation.had_incarnations.entry(id).or_default();
+        let highest = self.world.had_incarnations.entry(id).or_default();
         *highest = incarnation.max(*highest);
         incarnation
     }
 
     /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside during recovery.
     /// Returns notes for the operator.
-    pub(super) fn remove_former_members(&mut self) -> Vec<String> {
+    pub(crate) fn remove_former_members(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();
         let former = self.ids_where(|id, _| self.topology.label(id).is_none());
@@ -402,7 +402,7 @@ impl Cluster {
         for id in former {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
-            self.simulation.faults.last_disruption = self.now;
+            self.world.faults.last_disruption = self.now;
             if id >= self.topology.record().next_node {
                 // It never became a member, so the next joiner gets its id.
                 self.keep_incarnation(id);
@@ -410,8 +410,8 @@ impl Cluster {
 
             // This closes the files before they are deleted.
             self.end_process(id);
-            let Some(Host { label, .. }) = self.simulation.nodes.remove(&id) else { continue };
-            if may_delete && let Err(why) = self.simulation.dir.remove(&label) {
+            let Some(Host { label, .. }) = self.world.nodes.remove(&id) else { continue };
+            if may_delete && let Err(why) = self.world.dir.remove(&label) {
                 notes.push(files_remain(&label, &why));
             }
             self.note(self.event_at(id, "stop"));
@@ -429,7 +429,7 @@ impl Cluster {
     }
 
     /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
-    pub(super) fn log_clock(&mut self) {
+    pub(crate) fn log_clock(&mut self) {
         let now = self.now;
         let interval = if self.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
         if now.since(self.clock_logged) < interval {
@@ -450,9 +450,9 @@ impl Cluster {
             return Ok(());
         }
 
-        for host in self.simulation.nodes.values() {
+        for host in self.world.nodes.values() {
             let Some(process) = &host.process else { continue };
-            if let Err((file, error)) = self.simulation.dir.disk_of(&host.label).sync_inner() {
+            if let Err((file, error)) = self.world.dir.disk_of(&host.label).sync_inner() {
                 // The log stops after a failed sync, because a later success would prove nothing.
                 return Err(process.replica().store().stop(&file, &error).into());
             }

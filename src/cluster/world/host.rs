@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::OperationId;
-use super::check::ack_history::WriteStart;
-use crate::cluster::queue::EventId;
+use crate::cluster::OperationId;
+use crate::cluster::check::ack_history::WriteStart;
+use crate::cluster::world::queue::EventId;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
 use crate::ring::topology::Topology;
@@ -14,47 +14,47 @@ use crate::types::{Epoch, Key, NodeId, Time, Version};
 
 /// A simulated machine. It outlives the processes that run on it.
 #[derive(Debug, Default)]
-pub(super) struct Host {
-    pub(super) label: Arc<str>,
-    pub(super) process: Option<HostProcess>,
+pub(crate) struct Host {
+    pub(crate) label: Arc<str>,
+    pub(crate) process: Option<HostProcess>,
     /// Counts the processes started here. A process ignores the events of earlier generations.
-    pub(super) generation: u64,
+    pub(crate) generation: u64,
     /// The topology and the host's versions at the moment of a power loss. Kept until the next start.
-    pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
+    pub(crate) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
     /// The last backup of its files, and the epoch of its topology then.
-    pub(super) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
+    pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
     /// The topology in which an operator last appointed voters. Each new process of the node must adopt it.
-    pub(super) appointment: Option<Arc<Topology>>,
+    pub(crate) appointment: Option<Arc<Topology>>,
     /// True if its disk was corrupted since its last start.
-    pub(super) was_disk_damaged: bool,
+    pub(crate) was_disk_damaged: bool,
     /// True if it once lost data without knowing it: it mistook a corrupt log for a torn tail, or started from a
     /// backup.
-    pub(super) has_lost_unnoticed: bool,
+    pub(crate) has_lost_unnoticed: bool,
     /// True if it has left the ring and only finishes the operations that it coordinates.
-    pub(super) is_retiring: bool,
+    pub(crate) is_retiring: bool,
     /// The end of the last commit that began while its disk was slow.
-    pub(super) slow_until: Time,
+    pub(crate) slow_until: Time,
 }
 
 /// A running node, and the simulator's notes about it. Dropped when the node is killed.
 #[derive(Debug)]
-pub(super) struct HostProcess {
-    pub(super) node: Node,
+pub(crate) struct HostProcess {
+    pub(crate) node: Node,
     /// The node's next wake-up in the event queue.
-    pub(super) timer: Option<EventId>,
+    pub(crate) timer: Option<EventId>,
     /// True if the node is part of its own topology. Only then does it answer clients.
-    pub(super) is_serving: bool,
+    pub(crate) is_serving: bool,
     /// The state of the ack history at the start of each write that the node coordinates.
-    pub(super) write_starts: BTreeMap<OperationId, WriteStart>,
+    pub(crate) write_starts: BTreeMap<OperationId, WriteStart>,
     /// The reads of values that it has served. STAT-1 compares this with the store's own count.
-    pub(super) values_read: u64,
+    pub(crate) values_read: u64,
     /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.
-    pub(super) damaged_heard: u64,
-    pub(super) started: Time,
+    pub(crate) damaged_heard: u64,
+    pub(crate) started: Time,
 }
 
 impl Host {
-    pub(super) fn start(&mut self, node: Node, started: Time) {
+    pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
         self.process = Some(HostProcess {
@@ -69,32 +69,32 @@ impl Host {
     }
 
     /// Returns true if it is up and has lost data that is not restored yet.
-    pub(super) fn is_recovering(&self) -> bool {
+    pub(crate) fn is_recovering(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.replica().is_recovering())
     }
 
     /// Returns the error of its log, if the cause is a full disk. Such a log can still be read.
-    pub(super) fn full_disk(&self) -> Option<StorageError> {
+    pub(crate) fn full_disk(&self) -> Option<StorageError> {
         let failure = self.process.as_ref()?.replica().store().failure();
         failure.filter(|failure| matches!(failure, StorageError::DiskFull { .. }))
     }
 
-    pub(super) fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.is_serving)
     }
 }
 
 impl HostProcess {
-    pub(super) fn replica(&self) -> &Replica {
+    pub(crate) fn replica(&self) -> &Replica {
         self.node.replica()
     }
 
-    pub(super) fn agent(&self) -> &Agent {
+    pub(crate) fn agent(&self) -> &Agent {
         self.node.agent()
     }
 }
 
-pub(super) fn is_in_own_topology(node: &Node) -> bool {
+pub(crate) fn is_in_own_topology(node: &Node) -> bool {
     node.replica().topology().label(node.id()).is_some()
 }
 
@@ -102,17 +102,17 @@ pub(super) fn is_in_own_topology(node: &Node) -> bool {
 ///
 /// Each event looks up hosts a dozen times, so the ids are stored densely, apart from the large hosts.
 #[derive(Debug, Default)]
-pub(super) struct NodeMap {
+pub(crate) struct NodeMap {
     ids: Vec<NodeId>,
     hosts: Vec<Host>,
 }
 
 impl NodeMap {
-    pub(super) fn get(&self, id: &NodeId) -> Option<&Host> {
+    pub(crate) fn get(&self, id: &NodeId) -> Option<&Host> {
         self.hosts.get(self.index(id)?)
     }
 
-    pub(super) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
+    pub(crate) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
         let index = self.index(id)?;
         self.hosts.get_mut(index)
     }
@@ -125,46 +125,46 @@ impl NodeMap {
         if self.ids.get(guess) == Some(id) { Some(guess) } else { self.ids.binary_search(id).ok() }
     }
 
-    pub(super) fn contains_key(&self, id: &NodeId) -> bool {
+    pub(crate) fn contains_key(&self, id: &NodeId) -> bool {
         self.index(id).is_some()
     }
 
     /// Adds a host, replacing any that has the same id.
-    pub(super) fn insert(&mut self, id: NodeId, host: Host) {
+    pub(crate) fn insert(&mut self, id: NodeId, host: Host) {
         self.remove(&id);
         let index = self.ids.partition_point(|other| *other < id);
         self.ids.insert(index, id);
         self.hosts.insert(index, host);
     }
 
-    pub(super) fn remove(&mut self, id: &NodeId) -> Option<Host> {
+    pub(crate) fn remove(&mut self, id: &NodeId) -> Option<Host> {
         let index = self.index(id)?;
         self.ids.remove(index);
         Some(self.hosts.remove(index))
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.ids.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
         self.keys().zip(self.values())
     }
 
-    pub(super) fn keys(&self) -> std::slice::Iter<'_, NodeId> {
+    pub(crate) fn keys(&self) -> std::slice::Iter<'_, NodeId> {
         self.ids.iter()
     }
 
-    pub(super) fn values(&self) -> std::slice::Iter<'_, Host> {
+    pub(crate) fn values(&self) -> std::slice::Iter<'_, Host> {
         self.hosts.iter()
     }
 
     /// Returns the nodes that are up.
-    pub(super) fn running_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+    pub(crate) fn running_mut(&mut self) -> impl Iterator<Item = &mut Node> {
         self.hosts.iter_mut().filter_map(|host| Some(&mut host.process.as_mut()?.node))
     }
 }

@@ -1,0 +1,133 @@
+//! The disks of the hosts. All share one directory, and each sees it through a wrapper that injects its faults.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::api::Error;
+use crate::cluster::{Backing, ClusterConfig};
+use crate::storage::StorageError;
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
+use crate::storage::log::{LogIdentity, LogOptions};
+use crate::storage::store::{RecoveredState, Store, StoreOptions};
+use crate::types::NodeId;
+use crate::types::rng::RngStreams;
+
+/// The files of a cluster.
+#[derive(Debug)]
+pub(crate) struct ClusterDir {
+    pub(crate) directory: Directory,
+    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node has synced.
+    disks: BTreeMap<String, Arc<FaultyDisk>>,
+    /// The number of power losses of each node.
+    power_losses: BTreeMap<String, u64>,
+}
+
+impl ClusterConfig {
+    /// Returns the host id that `status` shows. It leaves out the random id of a real directory, because the same seed
+    /// must print the same bytes.
+    pub(crate) fn host_id(&self, label: &str) -> u64 {
+        node_uid(uid_of_seed(self.seed), label, NodeId(0))
+    }
+
+    pub(crate) fn store_options(&self) -> StoreOptions {
+        let log =
+            LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
+        StoreOptions { log, cache_entries: self.cache_entries, shards: self.table_shards }
+    }
+}
+
+impl ClusterDir {
+    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
+    pub(crate) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
+        let cluster_uid = match backing {
+            Backing::Directory { new_uid, .. } => new_uid,
+            Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
+        };
+        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.replicas, vnodes: config.vnodes, cluster_uid };
+
+        let (directory, labels) = match backing {
+            Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
+            Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
+            Backing::Directory { locked, replicas: copies, vnodes, .. } => {
+                let (directory, labels) = Directory::open_locked(locked, &fresh)?;
+                directory.check_flags(copies, vnodes)?;
+                (directory, labels)
+            }
+        };
+        config.replicas = directory.format.copies;
+        config.vnodes = directory.format.vnodes;
+
+        // Each line of the note holds a label and the number of its power losses. Other lines are skipped.
+        let boots = directory.read_note(Note::Boots)?;
+        let lines = boots.lines().filter_map(|line| line.split_once(' '));
+        let power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses }, labels))
+    }
+
+    /// Returns the disk that all nodes share.
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.directory.disk)
+    }
+
+    /// Returns a node's own disk wrapper.
+    pub(crate) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
+        let shared = self.disk();
+        Arc::clone(self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))))
+    }
+
+    /// Returns the boot id of a node's machine. It changes with each power loss.
+    pub(crate) fn boot_id(&self, label: &str) -> u128 {
+        1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
+    }
+
+    /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
+    pub(crate) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
+        let count = self.power_losses.entry(label.to_owned()).or_default();
+        // The count was read from a file, so it may be any number.
+        *count = count.wrapping_add(1);
+        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
+        self.directory.write_note(Note::Boots, &lines.collect::<String>())
+    }
+
+    /// Returns the identifier in the headers of a node's log. It depends on the label only, because the node's id is
+    /// not known until the log has been read.
+    pub(crate) fn uid(&self, label: &str) -> u64 {
+        node_uid(self.directory.format.cluster_uid, label, NodeId(0))
+    }
+
+    /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
+    pub(crate) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
+        self.disks.remove(label);
+        self.directory.remove_node(label)
+    }
+
+    /// Moves aside a directory that has the name of a new node.
+    pub(crate) fn vacate(&mut self, label: &str) -> Result<(), StorageError> {
+        if self.directory.vacate(label)? {
+            self.disks.remove(label);
+        }
+        Ok(())
+    }
+
+    /// Returns the number of bytes of a node's file that would survive a power loss.
+    pub(crate) fn synced(&self, label: &str, file: &str) -> Option<u64> {
+        self.disks.get(label)?.synced(file).ok()
+    }
+
+    /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
+    pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+        let image = self.disks.get(label)?.durable_image(label).ok()?;
+        // The store is read once, so more shards would be wasted.
+        Store::open(Arc::new(image), self.identity(label), StoreOptions { shards: 1, ..config.store_options() }).ok()
+    }
+
+    pub(crate) fn identity(&self, label: &str) -> LogIdentity {
+        LogIdentity { directory: label.to_owned(), uid: self.uid(label) }
+    }
+}
+
+/// Returns the id of a cluster that has no real directory.
+fn uid_of_seed(seed: u64) -> u64 {
+    RngStreams::new(seed).number("cluster")
+}
