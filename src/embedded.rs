@@ -21,6 +21,7 @@ mod repair;
 mod servers;
 #[cfg(feature = "cli")]
 mod serving;
+mod settings;
 mod stats;
 mod update;
 
@@ -92,7 +93,7 @@ impl KeyValueStore {
     /// assert_eq!(store.set("apple", "red").unwrap_err().code(), "KV-E135");
     /// ```
     pub fn new() -> KeyValueStore {
-        KeyValueStore::start(open::in_memory(builder::StoreSettings::default()))
+        KeyValueStore::start(open::in_memory(settings::StoreSettings::default()))
     }
 
     /// Returns a builder for a store on disk, or with other settings.

@@ -2,9 +2,9 @@
 
 use std::slice;
 
-use super::builder::StoreSettings;
 use super::inline::{FinishedOp, InlineDriver, RunningOp};
 use super::locks::{LockStripes, RingGuard, RingLock};
+use super::settings::StoreSettings;
 use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};

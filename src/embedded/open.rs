@@ -7,8 +7,8 @@
 
 use std::path::Path;
 
-use super::builder::StoreSettings;
 use super::inner::StoreInner;
+use super::settings::StoreSettings;
 use crate::api::Error;
 use crate::node::Replica;
 use crate::protocol::envelope::RunId;

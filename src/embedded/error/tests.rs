@@ -7,8 +7,8 @@ use std::path::Path;
 
 use super::*;
 use crate::embedded::KeyValueStore;
-use crate::embedded::builder::StoreSettings;
 use crate::embedded::inner::StoreInner;
+use crate::embedded::settings::StoreSettings;
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;

@@ -1,0 +1,55 @@
+//! The settings of an open store, and their defaults.
+
+use crate::storage::log::{LogOptions, SyncPolicy};
+use crate::storage::store::StoreOptions;
+use crate::types::{DEFAULT_MAX_VALUE, Level};
+
+/// The settings in force.
+#[derive(Clone, Debug)]
+pub struct StoreSettings {
+    pub tokens: u16,
+    pub copies: u8,
+    pub cache_entries: usize,
+    pub sync: SyncPolicy,
+    pub read_level: Level,
+    pub write_level: Level,
+    pub max_value: usize,
+    pub recover_prefix: bool,
+    /// The size of a full segment, in bytes.
+    pub segment_bytes: u32,
+    /// The id of this boot of the machine; `None` for files in memory, which do not outlive it.
+    pub boot: Option<u128>,
+}
+
+impl Default for StoreSettings {
+    fn default() -> StoreSettings {
+        StoreSettings {
+            tokens: 150,
+            copies: 3,
+            cache_entries: 1_000,
+            sync: SyncPolicy::default(),
+            read_level: Level::default(),
+            write_level: Level::default(),
+            max_value: DEFAULT_MAX_VALUE,
+            recover_prefix: false,
+            segment_bytes: SEGMENT_BYTES,
+            boot: None,
+        }
+    }
+}
+
+impl StoreSettings {
+    /// Returns the options of each server's storage.
+    pub fn store(&self) -> StoreOptions {
+        StoreOptions {
+            log: LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix },
+            cache_entries: self.cache_entries,
+            shards: SHARDS,
+        }
+    }
+}
+
+/// The size of a full segment: 64 MiB. Under shuttle a few writes fill one, so that merges take part in the schedules.
+const SEGMENT_BYTES: u32 = if cfg!(shuttle) { 1 << 10 } else { 64 << 20 };
+/// The locks of a server's table, for many writing threads. Under shuttle each is a step, and two suffice for contention.
+const SHARDS: usize = if cfg!(shuttle) { 2 } else { 256 };
