@@ -15,17 +15,14 @@
 //! Tests: `tests/processes.rs` and `tests/processes/`, which start real processes.
 
 mod address_book;
-mod changes;
 mod data_dir;
 mod error;
 mod event_loop;
 mod handle;
 mod joining;
-mod operations;
 mod peer_connection;
 mod peers;
 mod rpc;
-mod status;
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;

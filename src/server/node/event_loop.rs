@@ -4,6 +4,10 @@
 //! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
 //! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.
 
+mod changes;
+mod operations;
+mod status;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -11,12 +15,14 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::changes::PendingChanges;
+pub use self::changes::{RpcReply, no_leader};
+use self::operations::PendingOperations;
+pub use self::operations::QueuedRequest;
 use super::NodeError;
 use super::address_book::AddressBook;
-use super::changes::PendingChanges;
 use super::data_dir::NodeDir;
 use super::handle::NodeHandle;
-use super::operations::{PendingOperations, QueuedRequest};
 use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
 use crate::api::Error;
 use crate::api::error::outcome::NodeFacts;

@@ -6,9 +6,7 @@ use std::sync::mpsc::SyncSender;
 use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
-use super::changes::{RpcReply, no_leader};
-use super::event_loop::{NodeInput, NodeLoop};
-use super::operations::QueuedRequest;
+use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
 use crate::api::recording::Recording;
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};

@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use serde_json::{Value as Json, json};
 
-use super::event_loop::NodeLoop;
+use super::NodeLoop;
 use crate::api::error::outcome::NodeFacts;
 use crate::api::recording::{RecordedEvent, Recording, figures_event, view_of};
 use crate::api::summary::primary_shares;

@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 use tokio::sync::oneshot;
 
-use super::event_loop::NodeLoop;
-use super::rpc::{JoinResponse, RpcRequest};
+use super::NodeLoop;
 use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts};
 use crate::node::{Rejection, admission};
@@ -16,6 +15,7 @@ use crate::protocol::agent::{AgentEvent, ChangeId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
+use crate::server::node::rpc::{JoinResponse, RpcRequest};
 use crate::server::service::AdminChange;
 use crate::types::{NodeId, Time, check_label};
 

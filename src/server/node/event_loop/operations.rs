@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use tokio::sync::oneshot;
 
-use super::event_loop::NodeLoop;
+use super::NodeLoop;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::api::{ClusterSettings, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
 use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
