@@ -35,6 +35,7 @@ use tokio::runtime::{Builder, Runtime};
 
 pub use self::error::NodeError;
 use self::event_loop::{NodeExit, NodeLoop};
+use self::handle::NodeHandle;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
 use crate::api::ClusterSettings;
@@ -168,7 +169,8 @@ fn serve(
         (settings.print)(note);
     }
 
-    let (event_loop, handle) = NodeLoop::open(dir, number, &address)?;
+    let (event_loop, inputs) = NodeLoop::open(dir, number, &address)?;
+    let handle = NodeHandle::new(event_loop.identity(), inputs);
     state.is_serving.store(true, Ordering::SeqCst);
     (settings.print)(&format!("listening on http://{address}"));
     let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;

@@ -10,7 +10,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
@@ -22,8 +22,7 @@ pub use self::operations::QueuedRequest;
 use super::NodeError;
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
-use super::handle::NodeHandle;
-use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
+use super::peers::{BATCH_BYTES, Peers};
 use crate::api::Error;
 use crate::api::error::outcome::NodeFacts;
 use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
@@ -32,12 +31,12 @@ use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
 use crate::remote::Identity;
 use crate::ring::topology::Topology;
-use crate::server::limits::ByteBudget;
 use crate::types::clock::time::{MonotonicClock, wall_clock};
 use crate::types::sync::Arc;
 use crate::types::{NodeId, Time};
 
-/// An input to the event loop. A permit holds its share of the queue's [`ByteBudget`].
+/// An input to the event loop. A permit holds its share of the queue's
+/// [`ByteBudget`](crate::server::limits::ByteBudget).
 pub enum NodeInput {
     /// Messages of other nodes.
     Frames(Vec<Frame>, OwnedSemaphorePermit),
@@ -60,14 +59,14 @@ pub enum NodeExit {
 
 /// A running node.
 pub struct NodeLoop {
-    pub node: Node,
-    pub dir: NodeDir,
-    pub addresses: AddressBook,
-    pub operations: PendingOperations,
-    pub changes: PendingChanges,
-    pub is_stopping: bool,
+    node: Node,
+    dir: NodeDir,
+    addresses: AddressBook,
+    operations: PendingOperations,
+    changes: PendingChanges,
+    is_stopping: bool,
     /// True once the node's join can no longer be aborted.
-    pub is_member: bool,
+    is_member: bool,
     peers: Peers,
     clock: MonotonicClock,
     inputs: Receiver<NodeInput>,
@@ -84,7 +83,13 @@ pub struct NodeLoop {
 
 impl NodeLoop {
     /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
-    pub fn open(dir: NodeDir, number: Option<NodeId>, address: &str) -> Result<(NodeLoop, NodeHandle), NodeError> {
+    ///
+    /// Also returns the sending end of its queue. The node stops when all senders are dropped.
+    pub fn open(
+        dir: NodeDir,
+        number: Option<NodeId>,
+        address: &str,
+    ) -> Result<(NodeLoop, SyncSender<NodeInput>), NodeError> {
         let me = number.unwrap_or(NodeId(1));
         let clock = MonotonicClock::start();
         let now = Now::new(clock.now(), wall_clock());
@@ -104,7 +109,6 @@ impl NodeLoop {
         let _ = dir.save_addresses(&addresses);
 
         let (sender, inputs) = sync_channel(MAX_INPUTS);
-        let identity = Identity { cluster: dir.cluster(), node: Some(me) };
         let mut event_loop = NodeLoop {
             node,
             dir,
@@ -125,24 +129,29 @@ impl NodeLoop {
         // Nodes listen on this machine only.
         event_loop.node.share_clock();
         event_loop.update_membership();
-        Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new(MAX_QUEUED_BYTES) }))
+        Ok((event_loop, sender))
+    }
+
+    /// Returns the numbers of the cluster and of this node.
+    pub fn identity(&self) -> Identity {
+        Identity { cluster: self.dir.cluster(), node: Some(self.me()) }
     }
 
     /// Returns the number of the cluster in hexadecimal.
-    pub fn cluster(&self) -> String {
+    fn cluster(&self) -> String {
         format!("{:016x}", self.dir.cluster())
     }
 
-    pub fn now(&self) -> Now {
+    fn now(&self) -> Now {
         Now::new(self.clock.now(), wall_clock())
     }
 
-    pub fn me(&self) -> NodeId {
+    fn me(&self) -> NodeId {
         self.node.replica().id()
     }
 
     /// Returns the newest committed topology that the node knows.
-    pub fn topology(&self) -> Arc<Topology> {
+    fn topology(&self) -> Arc<Topology> {
         self.node.replica().topology()
     }
 
@@ -235,7 +244,7 @@ impl NodeLoop {
     }
 
     /// Records durably that the node is a member, once its join can no longer be aborted.
-    pub fn update_membership(&mut self) {
+    fn update_membership(&mut self) {
         self.is_member |= self.node.is_member();
         if self.is_member {
             // After a failure the next topology tries again.

@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
 use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader};
+use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
 use crate::api::recording::Recording;
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};
@@ -14,17 +15,21 @@ use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
 use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
-use crate::types::{Key, Time, TokenRange};
+use crate::types::{Key, Time};
 
 /// The sending end of the event loop's queue.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub identity: Identity,
     pub inputs: SyncSender<NodeInput>,
-    pub budget: ByteBudget,
+    budget: ByteBudget,
 }
 
 impl NodeHandle {
+    pub fn new(identity: Identity, inputs: SyncSender<NodeInput>) -> NodeHandle {
+        NodeHandle { identity, inputs, budget: ByteBudget::new(MAX_QUEUED_BYTES) }
+    }
+
     /// Asks the node to stop gracefully, if it still runs.
     pub fn stop(&self) {
         let _ = self.inputs.send(NodeInput::Run(Box::new(NodeLoop::stop)));
@@ -123,18 +128,14 @@ impl Service for NodeHandle {
     }
 
     async fn health(&self) -> Result<(), Error> {
-        match self.inspect(|event_loop| event_loop.node.outage()).await? {
+        match self.inspect(NodeLoop::outage).await? {
             Some(outage) => Err(outage.into()),
             None => Ok(()),
         }
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
-        let all = [TokenRange::ALL];
-        let list = move |event_loop: &NodeLoop| {
-            event_loop.node.replica().store().list(&all, after.as_ref(), limit, event_loop.now().wall)
-        };
-        self.inspect(list).await
+        self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {

@@ -1,4 +1,4 @@
-//! A node's reports on itself: its JSON pages, its picture of the cluster and its metrics.
+//! A node's reports on itself: its JSON pages, its keys, its picture of the cluster and its metrics.
 
 use std::cell::LazyCell;
 
@@ -8,11 +8,14 @@ use super::NodeLoop;
 use crate::api::error::outcome::NodeFacts;
 use crate::api::recording::{RecordedEvent, Recording, figures_event, view_of};
 use crate::api::summary::primary_shares;
+use crate::node::NodeOutage;
 use crate::protocol::membership::{MemberState, MemberView};
 use crate::ring::topology::Stage;
 use crate::server::prometheus::{family, figure};
 use crate::server::service::StatusView;
 use crate::storage::StorageError;
+use crate::storage::store::KeyListing;
+use crate::types::{Key, TokenRange};
 
 impl NodeLoop {
     /// Returns the page `/status`, `/ring` or `/members`.
@@ -87,6 +90,16 @@ impl NodeLoop {
         events.push(figures_event(&self.node, label));
         events.push(RecordedEvent::Beliefs { nodes: vec![label(self.me())], view });
         Recording::of_state(format!("The cluster as node {} sees it", self.dir.label), events)
+    }
+
+    /// Returns the reason why the node serves no clients, if there is one.
+    pub fn outage(&self) -> Option<NodeOutage> {
+        self.node.outage()
+    }
+
+    /// Returns at most `limit` of this node's keys after `after`, and true if there are more.
+    pub fn keys(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
+        self.node.replica().store().list(&[TokenRange::ALL], after, limit, self.now().wall)
     }
 
     fn state(&self) -> &'static str {
