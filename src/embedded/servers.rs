@@ -1,10 +1,13 @@
 //! Adds and removes servers, and clears the store: the calls that change the topology.
 
+use std::collections::BTreeSet;
+
 use super::inner::StoreInner;
 use super::locks::RingGuard;
 use super::{Error, KeyValueStore, listing};
 use crate::api::Error as ClusterError;
-use crate::node::Replica;
+use crate::api::error::outcome;
+use crate::node::{self, MemberHealth, Rejection, Replica};
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::Member;
@@ -259,20 +262,14 @@ impl StoreInner {
     /// Returns `None` if the server is there already.
     fn add(&self, _: &RingGuard, label: &str, weight: f64, hook: RequestHook) -> ChangeResult<Option<TransferStats>> {
         let topology = self.changeable_topology()?;
-        match topology.find(label) {
-            Some(member) if *member.label == *label => return Ok(None),
-            Some(member) => return Err(ClusterError::NodeExists { label: member.label.to_string() }),
-            None => {}
-        }
-        let record = topology.record();
-        let given = record.members.len() + 1;
-        if given > MAX_NODES {
-            return Err(ClusterError::Setting { setting: "servers", given, least: 0, most: MAX_NODES });
+        if topology.find(label).is_some_and(|member| *member.label == *label) {
+            return Ok(None);
         }
 
+        let record = topology.record();
         // The cast saturates.
         let vnodes = ((f64::from(record.vnodes) * weight).round() as u16).clamp(1, MAX_VNODES);
-        let member = Member { id: record.next_node, label: Arc::from(label), vnodes };
+        let member = node::admission(&topology, label, vnodes).map_err(|rejection| rejected(rejection, &topology))?;
 
         // An old directory of that name is moved aside first, because a failed join deletes the directory.
         self.vacate(label)?;
@@ -297,22 +294,26 @@ impl StoreInner {
         let topology = self.changeable_topology()?;
         let leaver = self.member(label)?.id;
         let moved = if topology.record().members.len() == 1 {
-            self.remove_last(&topology, label.to_owned())?
+            self.remove_last(&topology, leaver)?
         } else {
-            self.change(&topology, Change::Remove(leaver), hook)?
+            let change = self.check_removal(&topology, &BTreeSet::from([leaver]))?;
+            self.change(&topology, change, hook)?
         };
         self.retire(leaver, label);
         Ok(moved)
     }
 
+    /// Returns the change that removes `leavers`, if the [rule](node::removal) allows it. All servers count as up.
+    pub fn check_removal(&self, topology: &Topology, leavers: &BTreeSet<NodeId>) -> ChangeResult<Change> {
+        node::removal(topology, leavers, false, &|_| MemberHealth::UP, || listing::count(self))
+            .map_err(|rejection| rejected(rejection, topology))
+    }
+
     /// Removes the last server, if it has no keys. No write runs between the count and the fence, so the count decides,
     /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
-    fn remove_last(&self, topology: &Topology, label: String) -> ChangeResult {
+    fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult {
         let _alone = self.stripes.own_all();
-        let keys = listing::count(self);
-        if keys > 0 {
-            return Err(ClusterError::LastCopy { label, keys });
-        }
+        self.check_removal(topology, &BTreeSet::from([last]))?;
 
         // A log that has failed could not record that its server is gone.
         self.sync()?;
@@ -478,6 +479,17 @@ fn was_there(removed: ChangeResult) -> Result<bool, Error> {
         Ok(_) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the error for a join or a removal that the rules refuse.
+fn rejected(rejection: Rejection, topology: &Topology) -> ClusterError {
+    match rejection {
+        // The library says "servers".
+        Rejection::RingFull => {
+            ClusterError::Setting { setting: "servers", given: MAX_NODES + 1, least: 0, most: MAX_NODES }
+        }
+        other => outcome::rejected(other, &|node| label_in(topology, node)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Admin commands that change the ring: the rules for joining and leaving, and the start of a change at the leader.
 //!
-//! The rules are free functions because they have two callers. A node knows the members from gossip; the operator of a
-//! simulated cluster looks at them directly.
+//! The rules are free functions because they have three callers. A node knows the members from gossip; the operator of
+//! a simulated cluster looks at them directly; and in the embedded store all are up.
 
 use std::collections::BTreeSet;
 
@@ -46,6 +46,11 @@ pub struct MemberHealth {
     /// Set if it is silent, but not known to be dead yet.
     pub is_suspect: bool,
     pub has_lost_vote: bool,
+}
+
+impl MemberHealth {
+    /// A member that answers and can vote.
+    pub const UP: MemberHealth = MemberHealth { is_up: true, is_suspect: false, has_lost_vote: false };
 }
 
 /// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.

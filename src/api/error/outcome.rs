@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 
 use super::{DISK_FULL, Error};
-#[cfg(feature = "cli")]
 use crate::node::Rejection;
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
 use crate::ring::topology::NoPlan;
@@ -84,7 +83,6 @@ pub(crate) fn error(
 }
 
 /// Returns the error for a ring change that the leader refused to begin.
-#[cfg(feature = "cli")]
 pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
         Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
