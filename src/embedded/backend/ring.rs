@@ -1,9 +1,11 @@
 //! Ring changes and repair on the embedded store, with the reports that the simulation gives.
 
+use std::collections::BTreeSet;
+
 use super::StoreBackend;
 use crate::api::error::outcome;
 use crate::api::movement::MoveTracker;
-use crate::api::{AdminResult, Diagnostic, Error, ErrorCode, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::api::{AdminResult, Error, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::node::admission;
 use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::topology::Topology;
@@ -68,16 +70,13 @@ impl StoreBackend {
         admission(topology, label, vnodes).map(Change::Add).map_err(rejected)
     }
 
-    /// Returns the change that removes one node. Several can leave together only if they are down, which none is here.
+    /// Returns the change that removes the nodes called `labels`, or the reason why they cannot leave.
     pub(super) fn removal(&self, topology: &Topology, labels: &[String]) -> Result<Change, Error> {
-        let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<Vec<_>, _>>()?;
-        match nodes[..] {
-            [node] => Ok(Change::Remove(node)),
-            _ => {
-                let error = Diagnostic::new(ErrorCode::NodeState, "only nodes that are down can leave together");
-                Err(Error::Relayed(error.hint("remove these one at a time")))
-            }
+        let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<BTreeSet<_>, _>>()?;
+        if nodes.is_empty() {
+            return Err(Error::NoNodes);
         }
+        self.store.try_inner()?.check_removal(topology, &nodes)
     }
 
     fn tracker(&self, topology: &Topology, change: &Change) -> MoveTracker {

@@ -97,6 +97,16 @@ fn faults_need_plain_serve() {
 }
 
 #[test]
+fn plan_refuses_to_remove_last_copy() {
+    let store = store();
+    for label in ["node2", "node3", "node4", "node5"] {
+        store.remove_server(label).unwrap();
+    }
+    assert_says(&store, "plan removenode node1", &["KV-E302", "40 keys"]);
+    assert_says(&store, "removenode node1", &["KV-E302", "40 keys"]);
+}
+
+#[test]
 fn ring_changes_report_moved_keys() {
     let store = store();
     assert_says(
@@ -115,7 +125,7 @@ fn ring_changes_report_moved_keys() {
     assert_says(&store, "addnode node7 --via node9", &["KV-E133"]);
     assert_says(&store, "plan removenode node6", &["leaving", "this is only a plan; removenode node6 does it"]);
     assert_says(&store, "removenode node6", &["Node removed: node6 (32 virtual nodes)\nmoved ", "node6 -> node"]);
-    assert_says(&store, "removenode node1 node2 --force", &["KV-E136", "one at a time"]);
+    assert_says(&store, "removenode node1 node2 --force", &["KV-E136", "remove it separately (removenode node1)"]);
     assert_says(&store, "removenode node1 --force", &["Node removed: node1 (16 virtual nodes)"]);
     assert_says(&store, "removenode node9", &["KV-E133"]);
     assert_eq!(store.servers(), ["node2", "node3", "node4", "node5"]);
