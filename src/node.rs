@@ -25,6 +25,7 @@ mod commit;
 mod control_plane;
 mod coordinator;
 mod hinted_handoff;
+mod merged_scan;
 mod outage;
 mod replica;
 mod rollback;
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
+pub use merged_scan::{MergedScan, list_page};
 pub use outage::NodeOutage;
 pub use replica::{Durability, Replica, Staged};
 

@@ -6,6 +6,7 @@ use super::{Cluster, NodeId, World};
 use crate::api::{
     CopyState, Error, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
 };
+use crate::node::{MergedScan, list_page};
 use crate::ring::Member;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
@@ -170,8 +171,6 @@ impl World {
     }
 
     /// Returns a page of a node's table, and true if there is more. This works even if its log has failed.
-    ///
-    /// Cleared keys are not visible, even if the node has not heard of the clearing yet.
     pub(super) fn list_node(
         &self,
         id: NodeId,
@@ -179,14 +178,8 @@ impl World {
         after: Option<&Key>,
         limit: usize,
     ) -> (Vec<KeyListing>, bool) {
-        let page = self.store(id).map(|store| store.list(&[range], after, limit, self.now));
-        let (mut listing, has_more) = page.unwrap_or_default();
-
-        let cleared_before = self.topology.record().cleared_before;
-        for listed in &mut listing {
-            listed.visible &= listed.version > cleared_before;
-        }
-        (listing, has_more)
+        let Some(store) = self.store(id) else { return (Vec::new(), false) };
+        list_page(store, &self.topology, range, after, limit, self.now)
     }
 
     /// Calls `show` with every entry of a node that is up, a page at a time. It bypasses the cache and the counters.
@@ -207,21 +200,17 @@ impl World {
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
     pub(super) fn stored_keys(&self) -> StoredKeys {
-        let mut newest: BTreeMap<Key, (Version, bool)> = BTreeMap::new();
+        let mut listings = Vec::new();
         let mut copies = BTreeMap::new();
         for &id in self.nodes.keys() {
-            let own = copies.entry(id).or_insert(0);
             let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
-            for KeyListing { key, version, visible, .. } in listing {
-                *own += u64::from(visible);
-                let known = newest.entry(key).or_insert((version, visible));
-                *known = (version, visible).max(*known);
-            }
+            copies.insert(id, listing.iter().filter(|listed| listed.visible).count() as u64);
+            listings.push(listing);
         }
 
-        // Tombstones are dropped only now, so that one hides the older values on other nodes.
-        newest.retain(|_, (_, visible)| *visible);
-        StoredKeys { keys: newest.into_keys().collect(), copies }
+        // Tombstones are dropped only after the merge, so that one hides the older values on other nodes.
+        let visible = MergedScan::of_pages(listings).filter(|newest| newest.visible);
+        StoredKeys { keys: visible.map(|newest| newest.key).collect(), copies }
     }
 
     /// Returns the version of each key on a node that is up, including tombstones.

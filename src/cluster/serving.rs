@@ -11,6 +11,7 @@
 //! still be readable, but not earlier reads and writes.
 
 use super::Cluster;
+use crate::node::MergedScan;
 use crate::storage::store::KeyListing;
 use crate::types::{Key, KeyCounts, Time, Token, TokenRange};
 
@@ -82,7 +83,7 @@ impl Cluster {
     /// Merges one page of each node that is up, keeping the newest version of each key. Also returns the first token
     /// at which some node's page was cut off.
     fn merge_pages(&self, range: TokenRange, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, Option<Token>) {
-        let mut merged: Vec<KeyListing> = Vec::new();
+        let mut pages = Vec::new();
         let mut next: Option<Token> = None;
         for id in self.nodes.keys() {
             let (page, has_more) = self.list_node(*id, range, after, limit);
@@ -90,14 +91,9 @@ impl Cluster {
                 let cut_at = last.key.token();
                 next = Some(next.map_or(cut_at, |earlier| earlier.min(cut_at)));
             }
-            merged.extend(page);
+            pages.push(page);
         }
-
-        // The newest version of each key sorts first, because `dedup_by` keeps the first.
-        let age = |listed: &KeyListing| (listed.version, listed.visible);
-        merged.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| age(other).cmp(&age(one))));
-        merged.dedup_by(|later, first| later.key == first.key);
-        (merged, next)
+        (MergedScan::of_pages(pages).collect(), next)
     }
 
     /// Returns the statistics that need no scan of the keys.

@@ -1,12 +1,12 @@
 //! Counts, lists and iterates over the keys of all servers.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::vec;
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::api::Error as ClusterError;
-use crate::node::Replica;
+use crate::node::{MergedScan, Replica, list_page};
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
 use crate::storage::store::KeyListing;
@@ -105,7 +105,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
-        MergedScan::new(self.inner(), TokenRange::ALL, None, PAGE).all(|(newest, _)| !newest.visible)
+        StoreScan::new(self.inner(), TokenRange::ALL, None, PAGE).all(|newest| !newest.visible)
     }
 
     /// Returns the keys that a server holds, as primary or as copy, in byte order. Takes O(keys).
@@ -142,8 +142,8 @@ impl KeyValueStore {
 
     /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        let mut scan = MergedScan::new(self.inner(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
-        let page = scan.by_ref().take(limit).map(|(newest, _)| newest).collect();
+        let mut scan = StoreScan::new(self.inner(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
+        let page = scan.by_ref().take(limit).collect();
         let more = scan.next().is_some();
         (page, more)
     }
@@ -248,7 +248,7 @@ impl ValueTotals {
 }
 
 /// Calls `see` with the token of each key that has a visible value, and the servers that hold a value of it. The order is
-/// arbitrary, which is much faster than a [`MergedScan`]. Two keys with the same 64-bit token count as one.
+/// arbitrary, which is much faster than a [`StoreScan`]. Two keys with the same 64-bit token count as one.
 pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = inner.now();
     // The top bits are the same within a slice, so the map's hash is rotated by 32 bits.
@@ -296,9 +296,9 @@ struct KeySummary {
     holders: NodeList,
 }
 
-/// Iterates over the keys of all servers, in (token, key) order. Gives each key once, with its newest version and
-/// the servers that hold a value of it. The ring may change meanwhile; no lock is held between two pages.
-pub struct MergedScan<'a> {
+/// A [`MergedScan`] of all servers, which reads their pages itself. The ring may change meanwhile; no lock is held
+/// between two pages.
+pub struct StoreScan<'a> {
     inner: &'a StoreInner,
     range: TokenRange,
     page_size: usize,
@@ -307,71 +307,54 @@ pub struct MergedScan<'a> {
     last: Option<Key>,
     /// The topology in force when the first of the current pages was read.
     topology: Arc<Topology>,
-    replicas: Vec<ReplicaScan>,
+    /// The servers, in the order in which `merged` numbers them.
+    replicas: Vec<Arc<Replica>>,
+    merged: MergedScan,
 }
 
-/// The unread keys of one server's current page.
-struct ReplicaScan {
-    replica: Arc<Replica>,
-    page: VecDeque<KeyListing>,
-    more: bool,
-}
-
-impl<'a> MergedScan<'a> {
+impl<'a> StoreScan<'a> {
     /// Scans the keys in `range` after `last`. The caller expects to take about `wanted` of them.
-    pub fn new(inner: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> MergedScan<'a> {
+    pub fn new(inner: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> StoreScan<'a> {
         let page_size = wanted.clamp(1, PAGE);
         let now = inner.now();
         let topology = inner.topology();
-        let nodes = inner.driver.nodes();
-        let start = |replica| ReplicaScan { replica: Arc::clone(replica), page: VecDeque::new(), more: true };
-        MergedScan { inner, range, page_size, now, last, topology, replicas: nodes.iter().map(start).collect() }
+        let replicas: Vec<Arc<Replica>> = inner.driver.nodes().iter().cloned().collect();
+        let merged = MergedScan::new(replicas.len());
+        StoreScan { inner, range, page_size, now, last, topology, replicas, merged }
+    }
+
+    /// Returns the servers that hold a value of the last key given.
+    #[cfg(feature = "cli")]
+    pub fn holders(&self) -> Vec<NodeId> {
+        self.merged.holders().iter().map(|replica| self.replicas[*replica].id()).collect()
     }
 
     /// Reads the next page of each server whose page is used up.
     fn fill(&mut self) {
-        while let Some(scan) = self.replicas.iter_mut().find(|scan| scan.more && scan.page.is_empty()) {
-            let (mut page, more) =
-                scan.replica.store().list(&[self.range], self.last.as_ref(), self.page_size, self.now);
-            // A server may not have heard of a clear yet.
-            for listed in &mut page {
-                listed.visible &= listed.version > self.topology.record().cleared_before;
-            }
-            scan.page = page.into();
-            scan.more = more;
+        while let Some(replica) = self.merged.needs_page_of() {
+            let store = self.replicas[replica].store();
+            let (page, has_more) =
+                list_page(store, &self.topology, self.range, self.last.as_ref(), self.page_size, self.now);
+            self.merged.add_page(page, has_more);
 
             // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner, and
             // from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
-                let restarted = MergedScan::new(self.inner, self.range, self.last.take(), self.page_size);
-                *self = MergedScan { now: self.now, ..restarted };
+                let restarted = StoreScan::new(self.inner, self.range, self.last.take(), self.page_size);
+                *self = StoreScan { now: self.now, ..restarted };
             }
         }
     }
 }
 
-impl Iterator for MergedScan<'_> {
-    type Item = (KeyListing, Vec<NodeId>);
+impl Iterator for StoreScan<'_> {
+    type Item = KeyListing;
 
-    fn next(&mut self) -> Option<Self::Item> {
+    fn next(&mut self) -> Option<KeyListing> {
         self.fill();
-        // Each page is sorted, so the next key is at the front of every page that has it.
-        let fronts = self.replicas.iter().filter_map(|scan| scan.page.front());
-        let key = fronts.map(|listed| &listed.key).min()?.clone();
-
-        let mut newest: Option<KeyListing> = None;
-        let mut holders = Vec::new();
-        for scan in &mut self.replicas {
-            let Some(listed) = scan.page.pop_front_if(|listed| listed.key == key) else { continue };
-            if listed.visible {
-                holders.push(scan.replica.id());
-            }
-            if newest.as_ref().is_none_or(|newest| newest.version < listed.version) {
-                newest = Some(listed);
-            }
-        }
-        self.last = Some(key);
-        Some((newest?, holders))
+        let newest = self.merged.next()?;
+        self.last = Some(newest.key.clone());
+        Some(newest)
     }
 }
 

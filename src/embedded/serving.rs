@@ -6,7 +6,7 @@
 use super::KeyValueStore;
 use super::inline::{FinishedOp, RunningOp};
 use super::inner::{StoreInner, planned};
-use super::listing::{MergedScan, PAGE};
+use super::listing::{PAGE, StoreScan};
 use crate::api::error::outcome::ReadOrWrite;
 use crate::api::error::{DISK_FULL, disk_hint};
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, RequestOptions, WriteReport};
@@ -99,7 +99,7 @@ impl KeyValueStore {
         let mut keys = Vec::new();
         let mut last = None;
         let rest = TokenRange { first: from, ..TokenRange::ALL };
-        for (seen, (newest, _)) in MergedScan::new(self.inner(), rest, None, limit.saturating_add(1)).enumerate() {
+        for (seen, newest) in StoreScan::new(self.inner(), rest, None, limit.saturating_add(1)).enumerate() {
             let token = Some(newest.key.token());
             // The cursor is only a token, so a page cannot end between two keys of one token.
             if seen >= limit && last != token {
@@ -115,8 +115,11 @@ impl KeyValueStore {
 
     /// Returns every key with a value, in (token, key) order, and the servers that hold one. Takes O(keys).
     pub(crate) fn key_holders(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
-        let scan = MergedScan::new(self.inner(), TokenRange::ALL, None, PAGE);
-        scan.filter(|(newest, _)| newest.visible).map(|(newest, holders)| (newest.key, holders))
+        let mut scan = StoreScan::new(self.inner(), TokenRange::ALL, None, PAGE);
+        std::iter::from_fn(move || {
+            let newest = scan.find(|newest| newest.visible)?;
+            Some((newest.key, scan.holders()))
+        })
     }
 
     /// Returns the figures that need no look at each key.

@@ -114,8 +114,8 @@ pub struct StoreStats {
     pub log_bytes: u64,
 }
 
-/// A key in a page of [`Store::list`].
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A key in a page of [`Store::list`]. Ordered by key, and then by version.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct KeyListing {
     /// The key.
     pub key: Key,
