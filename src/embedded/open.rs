@@ -238,8 +238,10 @@ struct StoreRecovery {
     marks: Witness,
     closed: ClosedLogs,
     opened: Vec<(String, Replica)>,
-    /// Directories of servers that no topology names. They never joined.
+    /// Directories of servers that no topology met before them names. Unless a later one does, they never joined.
     orphans: Vec<String>,
+    /// The orphans whose log has lost data, and may have lost the topology that named them.
+    emptied: Vec<String>,
     /// Directories whose removal was interrupted.
     removed: Vec<String>,
     /// Directories with an incomplete log, from an interrupted removal or from damage.
@@ -299,11 +301,11 @@ impl StoreRecovery {
             self.check_origin(label, &topology, recovered.last_sequence, has_lost_data)?;
             self.topologies.push(topology);
         }
-        match self.find(label) {
-            // It may have been a member, whose only data was set aside. It must not be taken for an orphan.
-            None if has_lost_data => Err(missing_log(label)),
-            found => Ok(found),
+        let number = self.find(label);
+        if number.is_none() && has_lost_data {
+            self.emptied.push(label.to_owned());
         }
+        Ok(number)
     }
 
     /// Fails if a log that ends with `topology` and `sequence` comes from a copy of the directory.
@@ -330,6 +332,13 @@ impl StoreRecovery {
                 return Err(error);
             }
             self.orphans.push(label);
+        }
+
+        // It may have been the only member, whose data was set aside. The store must not open as an empty one.
+        if self.topologies.is_empty()
+            && let Some(label) = self.emptied.first()
+        {
+            return Err(missing_log(label));
         }
 
         match (&self.topologies[..], &self.orphans[..], &inner.directory) {

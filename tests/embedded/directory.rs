@@ -256,6 +256,30 @@ fn damaged_log_of_only_server_is_kept() {
     }
 }
 
+/// The first server is read before any other log has given the ring.
+#[test]
+fn any_server_recovers_from_damage_at_its_start() {
+    for damaged in ["node1", "node2"] {
+        let directory = tempfile::tempdir().unwrap();
+        let store = open(directory.path());
+        for server in ["node1", "node2", "node3"] {
+            store.add_server(server).unwrap();
+        }
+        store.set("key", "x").unwrap();
+        drop(store);
+        let segment = directory.path().join(damaged).join("00000000000000000001.wal");
+        let mut bytes = fs::read(&segment).unwrap();
+        // The header has 64 bytes, so this is in the first record.
+        bytes[70] ^= 1;
+        fs::write(&segment, &bytes).unwrap();
+
+        let builder = || KeyValueStore::builder().directory(directory.path());
+        assert_eq!(code(builder().build()), "KV-E101");
+        drop(builder().recover_prefix(true).build().unwrap());
+        assert_eq!(open(directory.path()).keys_for_server(damaged).unwrap(), [b"key"]);
+    }
+}
+
 #[test]
 fn open_moves_leftover_directory_aside() {
     let directory = tempfile::tempdir().unwrap();
