@@ -325,10 +325,10 @@ impl StoreRecovery {
     }
 
     /// Fails if a server that `newest` names has an incomplete log. Other incomplete logs are left from removals; but
-    /// without any topology, no server is known to have been removed.
+    /// without any member, no server is known to have been removed.
     fn refuse_incomplete(&mut self, inner: &StoreInner, newest: &Topology) -> Result<(), StorageError> {
         for (label, error) in self.incomplete.drain(..) {
-            if newest.find(&label).is_some() || self.topologies.is_empty() {
+            if newest.find(&label).is_some() || newest.nodes().is_empty() {
                 return Err(error);
             }
             self.orphans.push(label);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::embedded::KeyValueStore;
+use crate::ring::topology::TopologyRecord;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
 
@@ -523,4 +524,32 @@ fn open_fails_if_all_logs_are_missing() {
     disk.remove_dir_all("c").unwrap();
     let error = open_directory(Arc::new(disk)).unwrap_err();
     assert!(error.to_string().contains("are missing"), "{error}");
+}
+
+/// The log of `a` says that the ring is empty. Only the damaged log of `b` knows better.
+#[test]
+fn damaged_log_beside_empty_ring_is_refused() {
+    let disk = MemoryDisk::new();
+    let store = open_directory(Arc::new(disk.clone())).unwrap();
+    store.add_server("a").unwrap();
+    // The last server leaves, but its files stay, as on a full disk.
+    let inner = store.inner();
+    let empty = Topology::new(TopologyRecord { members: Vec::new(), ..inner.topology().next_record() });
+    let last = inner.member("a").unwrap().id;
+    inner.driver.fence(&Arc::new(empty)).unwrap();
+    drop(inner.driver.withdraw(last));
+    store.add_server("b").unwrap();
+    store.set("apple", "red").unwrap();
+    // The second write proves that the first was synced.
+    store.sync().unwrap();
+    store.set("pear", "green").unwrap();
+    drop(store);
+
+    let name = "b/00000000000000000001.wal";
+    let mut bytes = disk.dump().remove(name).unwrap();
+    let at = bytes.windows(5).position(|window| window == b"apple").unwrap();
+    bytes[at] ^= 1;
+    disk.plant(name, &bytes);
+    assert_eq!(open_directory(Arc::new(disk.clone())).unwrap_err().code(), "KV-E101");
+    assert_eq!(disk.dump().get(name), Some(&bytes));
 }
