@@ -341,12 +341,16 @@ impl StoreRecovery {
             return Err(missing_log(label));
         }
 
-        match (&self.topologies[..], &self.orphans[..], &inner.directory) {
+        if self.topologies.is_empty() {
+            if let Some(directory) = &inner.directory {
+                directory.expect_no_nodes()?;
+            }
             // Servers come and go one at a time, so a crash leaves at most one directory without a log.
-            ([], [first, _, ..], _) => Err(missing_log(first)),
-            ([], _, Some(directory)) => directory.expect_no_nodes(),
-            _ => Ok(()),
+            if let [first, _, ..] = &self.orphans[..] {
+                return Err(missing_log(first));
+            }
         }
+        Ok(())
     }
 
     /// Fails if the log of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty log

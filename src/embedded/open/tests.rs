@@ -553,3 +553,19 @@ fn damaged_log_beside_empty_ring_is_refused() {
     assert_eq!(open_directory(Arc::new(disk.clone())).unwrap_err().code(), "KV-E101");
     assert_eq!(disk.dump().get(name), Some(&bytes));
 }
+
+/// No server is left from which `recover_prefix` could restore another, so the hint must not name it.
+#[test]
+fn emptied_directories_count_as_missing_logs() {
+    let disk = MemoryDisk::new();
+    let store = open_directory(Arc::new(disk.clone())).unwrap();
+    store.add_server("a").unwrap();
+    store.add_server("b").unwrap();
+    drop(store);
+    for label in ["a", "b"] {
+        disk.remove_dir_all(label).unwrap();
+        disk.create_dir(label).unwrap();
+    }
+    let error = open_directory(Arc::new(disk)).unwrap_err();
+    assert!(matches!(error, Error::Storage(StorageError::AllLogsGone { .. })), "{error}");
+}
