@@ -22,9 +22,8 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::storage::StorageError;
-use crate::storage::directory::{ClosedLogs, LogState, Note};
+use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, LogSummary, Note};
 use crate::storage::log::{Log, LogOptions, LogRecovery};
-use crate::storage::record::RecordBody;
 use crate::types::{MAX_NODES, Time};
 
 /// The result of reading all logs once.
@@ -46,74 +45,46 @@ struct ClusterScan {
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
     fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
-        use StorageError::{BadMerge, Damaged, MissingSegment};
         let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
-        let mut incomplete = Vec::new();
-        let mut empty = Vec::new();
+        let mut incomplete = IncompleteLogs::default();
+        let mut without_log = Vec::new();
         for label in labels {
-            // Opening a missing log would create a new one, which looks intact.
             if !Log::exists(&*self.disk(), label)? {
-                empty.push(label);
-                continue;
-            }
-            match self.scan_log(label, options.clone(), &mut scan) {
-                // Only the newest topology tells whether this log is needed, and a later log may hold that topology.
-                Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
-                    incomplete.push((label, error))
-                }
-                other => other?,
+                without_log.push(label.clone());
+            } else if let Err(error) = self.scan_log(label, options.clone(), &mut scan) {
+                incomplete.defer(label, error)?;
             }
         }
 
         let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
-        let is_member = |label: &str| members.iter().any(|member| *member.label == *label);
-        // Without a topology, no directory is known to be a leftover.
-        if let Some((_, error)) = incomplete.into_iter().find(|(label, _)| is_member(label) || members.is_empty()) {
-            return Err(error);
-        }
-
+        let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+        incomplete.refuse_needed(&members)?;
         if scan.newest.is_none() {
-            self.directory.expect_no_nodes()?;
-            // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
-            if let [first, _, ..] = empty[..] {
-                return Err(missing_log(first));
-            }
+            directory::expect_empty_cluster(Some(&self.directory), &without_log)?;
         }
 
-        scan.leftovers = labels.iter().filter(|label| !is_member(label)).cloned().collect();
+        scan.leftovers = labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
         Ok(scan)
     }
 
     /// Adds one log to `scan`, unless reading it fails.
     fn scan_log(&self, label: &str, options: LogOptions, scan: &mut ClusterScan) -> Result<(), StorageError> {
-        // The findings stay in local variables until the whole log is read, so a damaged log adds nothing to `scan`.
-        let mut topology = None;
-        let mut vote = None;
-        let mut time = scan.time;
-        let mut is_recovering = false;
-        let (_, recovery) =
-            Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
-                RecordBody::Topology { encoded } => topology = Some(encoded),
-                RecordBody::Ballot { encoded } => vote = HardState::decode(&encoded),
-                RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
-                RecordBody::Clock { time: logged } => time = time.max(logged),
-                RecordBody::Recovering { recovering } => is_recovering = recovering,
-                _ => {}
-            })?;
-        scan.time = time;
+        let log = LogSummary::read(self.disk(), self.directory.log_identity(label), options)?;
+        scan.time = scan.time.max(log.time);
+        let vote = log.ballot.and_then(|encoded| HardState::decode(&encoded));
         scan.term = scan.term.max(vote.map_or(0, |vote| vote.term));
 
-        let topology = topology.and_then(|encoded| scan.cache.decode(&encoded));
+        let topology = log.topology.and_then(|encoded| scan.cache.decode(&encoded));
         if let Some(topology) = &topology {
-            let state = LogState::new(topology.epoch(), &topology.encode(), recovery.last_sequence);
-            scan.closed.check(label, state, is_recovering)?;
+            let state = LogState::new(topology.epoch(), &topology.encode(), log.recovery.last_sequence);
+            scan.closed.check(label, state, log.is_recovering)?;
         }
 
         // `None` is below every epoch, so a log without a topology never wins.
         if scan.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
             scan.newest = topology;
         }
-        scan.logs.insert(label.to_owned(), recovery);
+        scan.logs.insert(label.to_owned(), log.recovery);
         Ok(())
     }
 }
@@ -330,23 +301,14 @@ impl Cluster {
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     fn replace_log(&self, label: &str) -> Result<String, Error> {
-        if !self.config.recover_prefix {
-            return Err(missing_log(label).into());
-        }
-
-        self.dir.directory.vacate_if_removed(label)?;
-        Log::mark_lost(&*self.dir.disk(), label)?;
-        Ok(format!("note: {label}: its log is missing. The node recovers from the others."))
+        self.dir.directory.replace_missing_log(label, self.config.recover_prefix)?;
+        Ok(directory::missing_log_note(label))
     }
 
     /// Calls [`Cluster::replace_log`] if a node has no log.
     pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
-}
-
-fn missing_log(label: &str) -> StorageError {
-    StorageError::MissingSegment { directory: label.to_owned(), after: 0 }
 }
 
 /// Returns the note for a node that has left, but whose files could not be deleted.

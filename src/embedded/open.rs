@@ -17,10 +17,11 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
+use crate::storage::directory::{
+    self, ClockKind, ClosedLogs, Directory, IncompleteLogs, LogState, LogSummary, Manifest, Note,
+};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
-use crate::storage::record::RecordBody;
 use crate::storage::store::RecoveredState;
 use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
@@ -63,26 +64,27 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
 
 /// Fills an empty store from the servers' directories `labels`, and ends the ring change that was under way.
 fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
-    use StorageError::{BadMerge, Damaged, MissingSegment};
-
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
         found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);
         found.closed = directory.closed_logs()?;
     }
+    let mut incomplete = IncompleteLogs::default();
     for label in labels {
-        match found.open(&mut inner, label) {
-            // Only the newest topology tells whether this log is still needed, so the error is kept until then.
-            Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
-                found.incomplete.push((label.clone(), error));
-            }
-            opened => opened?,
+        if let Err(error) = found.open(&mut inner, label) {
+            incomplete.defer(label, error)?;
         }
     }
 
     let newest = found.topologies.iter().max_by_key(|topology| topology.epoch());
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
-    found.refuse_incomplete(&inner, &newest)?;
+    let members = newest.nodes();
+    let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
+    incomplete.refuse_needed(&members)?;
+    found.orphans.extend(incomplete.into_labels());
+    if found.topologies.is_empty() {
+        found.expect_empty_store(&inner)?;
+    }
     found.replace_missing(&mut inner, &newest)?;
 
     // The logs are about to grow. With the note of the last close still there, a crash would make them look foreign.
@@ -133,11 +135,10 @@ impl StoreInner {
         Ok(replica)
     }
 
-    /// Returns the id in every header of a server's log. It comes from the label, because the server's number is known
-    /// only once the log is read. A directory belongs to one server at a time.
-    pub fn log_uid(&self, label: &str) -> u64 {
+    /// Returns the identity in every header of a server's log.
+    pub fn log_identity(&self, label: &str) -> LogIdentity {
         let cluster_uid = self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid);
-        node_uid(cluster_uid, label, NodeId(0))
+        directory::log_identity(cluster_uid, label)
     }
 
     /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
@@ -168,7 +169,7 @@ impl StoreInner {
     /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
     fn open_replica(&self, node: NodeId, label: &str, cache: &mut TopologyCache) -> OpenedReplica {
         let disk = Arc::clone(&self.disk);
-        let uid = self.log_uid(label);
+        let uid = self.log_identity(label).uid;
         Replica::open_with(disk, node, label, uid, self.settings.store(), self.topology(), cache)
     }
 
@@ -244,8 +245,6 @@ struct StoreRecovery {
     emptied: Vec<String>,
     /// Directories whose removal was interrupted.
     removed: Vec<String>,
-    /// Directories with an incomplete log, from an interrupted removal or from damage.
-    incomplete: Vec<(String, StorageError)>,
 }
 
 impl StoreRecovery {
@@ -284,25 +283,15 @@ impl StoreRecovery {
         }
 
         // A replica cannot be opened without its number, so the log is first read on its own.
-        let mut last = None;
-        let mut has_lost_data = false;
-        let identity = LogIdentity { directory: label.to_owned(), uid: inner.log_uid(label) };
-        let disk = Arc::clone(&inner.disk);
-        let options = inner.settings.store().log;
-        let (_, recovered) = Log::open(disk, identity, options, &mut |_, record| match record.body {
-            RecordBody::Topology { encoded } => last = Some(encoded),
-            RecordBody::Recovering { recovering } => has_lost_data = recovering,
-            _ => {}
-        })?;
-        // The second opening finds the log already repaired, and has no note.
-        inner.notes.extend(recovered.note(label));
+        let log = LogSummary::read(Arc::clone(&inner.disk), inner.log_identity(label), inner.settings.store().log)?;
+        inner.notes.extend(log.recovery.note(label));
 
-        if let Some(topology) = last.and_then(|encoded| self.cache.decode(&encoded)) {
-            self.check_origin(label, &topology, recovered.last_sequence, has_lost_data)?;
+        if let Some(topology) = log.topology.and_then(|encoded| self.cache.decode(&encoded)) {
+            self.check_origin(label, &topology, log.recovery.last_sequence, log.is_recovering)?;
             self.topologies.push(topology);
         }
         let number = self.find(label);
-        if number.is_none() && has_lost_data {
+        if number.is_none() && log.is_recovering {
             self.emptied.push(label.to_owned());
         }
         Ok(number)
@@ -324,37 +313,17 @@ impl StoreRecovery {
         members.filter(|member| *member.label == *label).map(|member| member.id).max()
     }
 
-    /// Fails if a server that `newest` names has an incomplete log. Other incomplete logs are left from removals; but
-    /// without any member, no server is known to have been removed.
-    fn refuse_incomplete(&mut self, inner: &StoreInner, newest: &Topology) -> Result<(), StorageError> {
-        for (label, error) in self.incomplete.drain(..) {
-            if newest.find(&label).is_some() || newest.nodes().is_empty() {
-                return Err(error);
-            }
-            self.orphans.push(label);
+    /// Fails if there have been servers. Call it when no log has a topology.
+    fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
+        // It may have been the only member, whose data was set aside.
+        if let Some(label) = self.emptied.first() {
+            return Err(StorageError::missing_log(label));
         }
-
-        // It may have been the only member, whose data was set aside. The store must not open as an empty one.
-        if self.topologies.is_empty()
-            && let Some(label) = self.emptied.first()
-        {
-            return Err(missing_log(label));
-        }
-
-        if self.topologies.is_empty() {
-            if let Some(directory) = &inner.directory {
-                directory.expect_no_nodes()?;
-            }
-            // Servers come and go one at a time, so a crash leaves at most one directory without a log.
-            if let [first, _, ..] = &self.orphans[..] {
-                return Err(missing_log(first));
-            }
-        }
-        Ok(())
+        directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
     }
 
     /// Fails if the log of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty log
-    /// instead, and is marked as recovering.
+    /// instead, and is marked as recovering. Unlike a node, it has no vote to give up.
     fn replace_missing(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
         for member @ Member { id, label, .. } in &newest.nodes() {
             let found = self.opened.iter().map(|(_, replica)| replica).find(|replica| replica.id() == *id);
@@ -364,7 +333,7 @@ impl StoreRecovery {
                 continue;
             }
             if !inner.settings.recover_prefix {
-                return Err(missing_log(label));
+                return Err(StorageError::missing_log(label));
             }
 
             match found {
@@ -381,14 +350,10 @@ impl StoreRecovery {
                     self.orphans.retain(|orphan| **orphan != **label);
                 }
             }
-            inner.notes.push(format!("note: {label}: its log is missing. The node recovers from the others."));
+            inner.notes.push(directory::missing_log_note(label));
         }
         Ok(())
     }
-}
-
-fn missing_log(label: &str) -> StorageError {
-    StorageError::MissingSegment { directory: label.to_owned(), after: 0 }
 }
 
 #[cfg(test)]

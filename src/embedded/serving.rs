@@ -179,7 +179,7 @@ impl KeyValueStore {
 
     /// Returns the id in every header of the log of the server `label`.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
-        self.inner().log_uid(label)
+        self.inner().log_identity(label).uid
     }
 
     /// Returns the size of the largest value, in bytes.

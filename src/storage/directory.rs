@@ -40,6 +40,7 @@
 mod aside;
 mod closing;
 mod locking;
+mod logs;
 pub mod rewrite;
 
 use std::fs;
@@ -51,6 +52,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::aside::AsideState;
 pub use self::closing::{ClosedLogs, LogState};
 use self::locking::DirLock;
+pub use self::logs::{IncompleteLogs, LogSummary, expect_empty_cluster, log_identity, missing_log_note};
 use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
 use super::{StorageError, lock};

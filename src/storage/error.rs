@@ -107,6 +107,11 @@ impl StorageError {
         Self::Damaged { file: file.to_owned(), offset: offset.into(), why: why.to_string() }
     }
 
+    /// Creates the error for a member whose whole log is gone.
+    pub(crate) fn missing_log(label: &str) -> Self {
+        Self::MissingSegment { directory: label.to_owned(), after: 0 }
+    }
+
     /// Converts a failed read. It is never the end of the log: the bytes may have been acknowledged.
     ///
     /// Only a file that is too short or gone is damage. The advice for damage gives up data, which would be wrong for

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use crate::api::Error;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, log_identity};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use crate::storage::log::{LogIdentity, LogOptions};
+use crate::storage::log::LogOptions;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
-use crate::types::NodeId;
 use crate::types::rng::RngStreams;
 
 /// The files of a cluster.
@@ -27,7 +26,7 @@ impl ClusterConfig {
     /// Returns the host id that `status` shows. It leaves out the random id of a real directory, because the same seed
     /// must print the same bytes.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
-        node_uid(uid_of_seed(self.seed), label, NodeId(0))
+        log_identity(uid_of_seed(self.seed), label).uid
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
@@ -90,10 +89,9 @@ impl ClusterDir {
         self.directory.write_note(Note::Boots, &lines.collect::<String>())
     }
 
-    /// Returns the identifier in the headers of a node's log. It depends on the label only, because the node's id is
-    /// not known until the log has been read.
+    /// Returns the identifier in the headers of a node's log.
     pub(crate) fn uid(&self, label: &str) -> u64 {
-        node_uid(self.directory.format.cluster_uid, label, NodeId(0))
+        self.directory.log_identity(label).uid
     }
 
     /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
@@ -118,12 +116,9 @@ impl ClusterDir {
     /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
     pub(crate) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
         let image = self.disks.get(label)?.durable_image(label).ok()?;
+        let identity = self.directory.log_identity(label);
         // The store is read once, so more shards would be wasted.
-        Store::open(Arc::new(image), self.identity(label), StoreOptions { shards: 1, ..config.store_options() }).ok()
-    }
-
-    pub(crate) fn identity(&self, label: &str) -> LogIdentity {
-        LogIdentity { directory: label.to_owned(), uid: self.uid(label) }
+        Store::open(Arc::new(image), identity, StoreOptions { shards: 1, ..config.store_options() }).ok()
     }
 }
 

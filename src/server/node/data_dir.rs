@@ -23,10 +23,9 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note};
 use crate::storage::disk::MemoryDisk;
-use crate::storage::log::{Log, LogIdentity, LogOptions};
-use crate::storage::record::RecordBody;
+use crate::storage::log::{Log, LogOptions};
 use crate::storage::store::StoreOptions;
 use crate::types::clock::boot_id;
 use crate::types::rng::RngStreams;
@@ -84,15 +83,11 @@ impl NodeDir {
         };
 
         let was_member = dir.directory.has_nodes();
-        let has_lost_log = was_member && !has_log;
-        // The log may have held acknowledged writes, so only the operator can decide to go on without it.
-        if has_lost_log && !dir.settings.config.recover_prefix {
-            return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
-        }
-        dir.directory.vacate_if_removed(&dir.label)?;
-        if has_lost_log {
-            Log::mark_lost(&*dir.directory.disk, &dir.label)?;
+        if was_member && !has_log {
+            dir.directory.replace_missing_log(&dir.label, dir.settings.config.recover_prefix)?;
             dir.has_log = true;
+        } else {
+            dir.directory.vacate_if_removed(&dir.label)?;
         }
 
         let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
@@ -136,27 +131,16 @@ impl NodeDir {
 
     /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
     fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
-        let identity = LogIdentity { directory: self.label.to_string(), uid: self.uid() };
-        let mut last = None;
-        let mut is_rolled_back = false;
-        let (_, recovered) =
-            Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| match record.body {
-                RecordBody::Topology { encoded } => last = Some(encoded),
-                RecordBody::Ballot { encoded } => is_rolled_back = encoded == LOST_VOTE,
-                _ => {}
-            })?;
-        // This opening cuts a damaged log, so the next one has nothing to report.
-        self.recovery_note = recovered.note(&self.label);
-        Ok((last.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
+        let identity = self.directory.log_identity(&self.label);
+        let log = LogSummary::read(Arc::clone(&self.directory.disk), identity, self.log_options())?;
+        self.recovery_note = log.recovery.note(&self.label);
+        let is_rolled_back = log.ballot.as_deref() == Some(LOST_VOTE);
+        Ok((log.topology.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
     }
 
     /// Returns the number of the cluster.
     pub fn cluster(&self) -> u64 {
         self.directory.format.cluster_uid
-    }
-
-    fn uid(&self) -> u64 {
-        node_uid(self.cluster(), &self.label, NodeId(0))
     }
 
     fn log_options(&self) -> LogOptions {
@@ -190,7 +174,7 @@ impl NodeDir {
             disk: Arc::clone(&self.directory.disk),
             id,
             label: Arc::clone(&self.label),
-            uid: self.uid(),
+            uid: self.directory.log_identity(&self.label).uid,
             store: StoreOptions { log: self.log_options(), cache_entries, shards: SHARDS },
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,

@@ -10,9 +10,8 @@ use super::flags::Workload;
 use super::workers::{self, Failures, Measurement, RunLength, Worker};
 use crate::api::Error;
 use crate::embedded::KeyValueStore;
-use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
-use crate::storage::log::{Log, LogIdentity, LogOptions};
-use crate::types::NodeId;
+use crate::storage::directory::{ClockKind, Directory, Manifest};
+use crate::storage::log::{Log, LogOptions};
 use crate::types::rng::Rng;
 
 /// Measures reads or writes.
@@ -100,8 +99,7 @@ fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
 
     let mut records = 0;
     for label in labels {
-        let uid = node_uid(directory.format.cluster_uid, &label, NodeId(0));
-        let identity = LogIdentity { directory: label, uid };
+        let identity = directory.log_identity(&label);
         let (_, recovered) =
             Log::open(Arc::clone(&directory.disk) as _, identity, LogOptions::default(), &mut |_, _| {})?;
         records += recovered.records;

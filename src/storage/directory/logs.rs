@@ -1,0 +1,131 @@
+//! Finds out what the nodes' logs hold, before any node runs.
+//!
+//! The simulated cluster, the embedded store and a live node all start this way. A topology is only bytes here, so the
+//! caller decodes it, and says which nodes are members.
+
+use super::{Directory, node_uid};
+use crate::storage::StorageError;
+use crate::storage::disk::Disk;
+use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
+use crate::storage::record::RecordBody;
+use crate::types::sync::Arc;
+use crate::types::{NodeId, Time};
+
+/// Returns the identity in the headers of the log of `label`.
+///
+/// It does not depend on the node's number, because that is known only once the log has been read. A directory belongs
+/// to one node at a time.
+pub fn log_identity(cluster_uid: u64, label: &str) -> LogIdentity {
+    LogIdentity { directory: label.to_owned(), uid: node_uid(cluster_uid, label, NodeId(0)) }
+}
+
+/// The records of a log that decide how its node starts.
+#[derive(Debug)]
+pub struct LogSummary {
+    /// The last topology, encoded.
+    pub topology: Option<Vec<u8>>,
+    /// The last election state, encoded.
+    pub ballot: Option<Vec<u8>>,
+    /// `true` if the node has lost data, and has not got it back yet.
+    pub is_recovering: bool,
+    /// The newest time of any version or clock record.
+    pub time: Time,
+    /// The report of the recovery. A later opening finds the log repaired, and has nothing to report.
+    pub recovery: LogRecovery,
+}
+
+impl LogSummary {
+    /// Recovers a log, reads it, and closes it again. It builds no table.
+    ///
+    /// Check [`Log::exists`] first: in place of a missing log this begins a new one, which looks intact.
+    ///
+    /// # Errors
+    /// See [`Log::open`].
+    pub fn read(disk: Arc<dyn Disk>, identity: LogIdentity, options: LogOptions) -> Result<LogSummary, StorageError> {
+        let mut topology = None;
+        let mut ballot = None;
+        let mut is_recovering = false;
+        let mut time = Time(0);
+        let (_, recovery) = Log::open(disk, identity, options, &mut |_, record| match record.body {
+            RecordBody::Topology { encoded } => topology = Some(encoded),
+            RecordBody::Ballot { encoded } => ballot = Some(encoded),
+            RecordBody::Recovering { recovering } => is_recovering = recovering,
+            RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
+            RecordBody::Clock { time: logged } => time = time.max(logged),
+            _ => {}
+        })?;
+        Ok(LogSummary { topology, ballot, is_recovering, time, recovery })
+    }
+}
+
+/// The logs that are damaged or lack a segment.
+///
+/// Such a log may be left over from a removal. Only the newest topology tells, and a log that is read later may hold
+/// that topology. So the errors wait here until all logs have been read.
+#[derive(Debug, Default)]
+pub struct IncompleteLogs(Vec<(String, StorageError)>);
+
+impl IncompleteLogs {
+    /// Keeps the `error` of reading the log of `label`, if it says that the log is incomplete. Fails with any other.
+    pub fn defer(&mut self, label: &str, error: StorageError) -> Result<(), StorageError> {
+        use StorageError::{BadMerge, Damaged, MissingSegment};
+        if !matches!(error, Damaged { .. } | MissingSegment { .. } | BadMerge { .. }) {
+            return Err(error);
+        }
+        self.0.push((label.to_owned(), error));
+        Ok(())
+    }
+
+    /// Fails with the error of the first log that is needed, given the `members` of the newest topology.
+    pub fn refuse_needed(&self, members: &[&str]) -> Result<(), StorageError> {
+        for (label, error) in &self.0 {
+            // A member's log would know of a later join. Without members, this log may hold the newest topology.
+            if members.is_empty() || members.contains(&label.as_str()) {
+                return Err(error.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the labels of the logs.
+    pub fn into_labels(self) -> impl Iterator<Item = String> {
+        self.0.into_iter().map(|(label, _)| label)
+    }
+}
+
+/// Fails with E102 if logs were lost. Call it when no log has a topology, with the directories that are `without_log`.
+pub fn expect_empty_cluster(directory: Option<&Directory>, without_log: &[String]) -> Result<(), StorageError> {
+    if let Some(directory) = directory {
+        directory.expect_no_nodes()?;
+    }
+    match without_log {
+        // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
+        [first, _, ..] => Err(StorageError::missing_log(first)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the note for the operator about a member that starts without its log.
+pub fn missing_log_note(label: &str) -> String {
+    format!("note: {label}: its log is missing. The node recovers from the others.")
+}
+
+impl Directory {
+    /// Returns the [identity](log_identity) of the log of `label` in this cluster.
+    pub fn log_identity(&self, label: &str) -> LogIdentity {
+        log_identity(self.format.cluster_uid, label)
+    }
+
+    /// Marks the missing log of a member as lost, durably. The node then starts empty, recovering and without its vote.
+    ///
+    /// # Errors
+    /// E102 without `recover_prefix`. The log may have held acknowledged writes, so only the operator can decide to go
+    /// on without it.
+    pub fn replace_missing_log(&self, label: &str, recover_prefix: bool) -> Result<(), StorageError> {
+        if !recover_prefix {
+            return Err(StorageError::missing_log(label));
+        }
+        self.vacate_if_removed(label)?;
+        Log::mark_lost(&*self.disk, label)
+    }
+}
