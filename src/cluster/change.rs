@@ -16,17 +16,12 @@ use super::{Cluster, NodeId};
 use crate::api::movement::MoveTracker;
 use crate::api::summary::stage_name;
 use crate::api::{ChangeUnderWay, Error, RepairCounts, RingChangeReport};
-use crate::cluster::record::trace::TraceEvent;
+use crate::cluster::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::Stage;
 use crate::types::{Key, Time, Version};
-
-/// The trace's word for a completed repair.
-pub(super) const REPAIRED: &str = "repaired";
-/// The trace's words for a change that passes to a new leader.
-pub(super) const TAKEN_OVER: &str = "taken over";
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]

@@ -124,6 +124,10 @@ impl Trace {
     }
 }
 
+/// The trace's word for a completed repair.
+pub const REPAIRED: &str = "repaired";
+/// The trace's words for a change that passes to a new leader.
+pub const TAKEN_OVER: &str = "taken over";
 /// The kinds of events that every operation causes.
 const ROUTINE_KINDS: [&str; 11] =
     ["start", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
