@@ -120,27 +120,17 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> ClusterConfig {
-        let ClusterSettings {
-            replicas,
-            vnodes,
-            cache_entries,
-            sync,
-            levels,
-            timeout,
-            max_value,
-            recover_prefix,
-            hints,
-        } = ClusterSettings::default();
+        let shared = ClusterSettings::default();
         ClusterConfig {
-            replicas,
-            vnodes,
-            cache_entries,
-            sync,
-            levels,
-            timeout,
-            max_value,
-            recover_prefix,
-            hints,
+            replicas: shared.replicas,
+            vnodes: shared.vnodes,
+            cache_entries: shared.cache_entries,
+            sync: shared.sync,
+            levels: shared.levels,
+            timeout: shared.timeout,
+            max_value: shared.max_value,
+            recover_prefix: shared.recover_prefix,
+            hints: shared.hints,
             nodes: 0,
             seed: 1,
             segment_bytes: 64 << 20,
@@ -157,19 +147,17 @@ impl Default for ClusterConfig {
 impl ClusterConfig {
     /// Returns the settings that live nodes have too.
     pub(crate) fn settings(&self) -> ClusterSettings {
-        let ClusterConfig {
-            replicas,
-            vnodes,
-            cache_entries,
-            sync,
-            levels,
-            timeout,
-            max_value,
-            recover_prefix,
-            hints,
-            ..
-        } = *self;
-        ClusterSettings { replicas, vnodes, cache_entries, sync, levels, timeout, max_value, recover_prefix, hints }
+        ClusterSettings {
+            replicas: self.replicas,
+            vnodes: self.vnodes,
+            cache_entries: self.cache_entries,
+            sync: self.sync,
+            levels: self.levels,
+            timeout: self.timeout,
+            max_value: self.max_value,
+            recover_prefix: self.recover_prefix,
+            hints: self.hints,
+        }
     }
 }
 
