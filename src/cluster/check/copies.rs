@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
-use crate::cluster::check::rules::{is_majority, needed, shortfall, shown};
+use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown};
 use crate::cluster::{Cluster, World};
 use crate::node::Replica;
 use crate::ring::Ring;
@@ -155,7 +155,7 @@ impl CopyCensus<'_> {
         let world = self.world;
         let is_stale = |id: &NodeId| !world.is_recovering(*id) && self.version(*id, key) < Some(deleted);
         let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
-        if stale.len() < Level::Quorum.need(world.topology.replicas(key.token()).len()) {
+        if stale.len() < asked(Level::Quorum, world.topology.replicas(key.token())) {
             return None;
         }
 

@@ -58,8 +58,13 @@ impl<F: Fn(NodeId) -> bool> Holds for F {}
 
 /// Returns the number of `owners` that `level` needs; all of them if it asks for more.
 pub fn needed(level: Level, owners: &Replicas) -> usize {
+    asked(level, owners).min(owners.len())
+}
+
+/// Returns the number of answers that `level` asks for. It may exceed the number of `owners`.
+pub fn asked(level: Level, owners: &Replicas) -> usize {
     // This repeats `Level::need` on purpose: a bug there must not hide itself here.
-    let wanted = match level {
+    match level {
         Level::One => 1,
         Level::Two => 2,
         Level::Three => 3,
@@ -68,9 +73,8 @@ pub fn needed(level: Level, owners: &Replicas) -> usize {
         Level::Six => 6,
         Level::Seven => 7,
         Level::Quorum => owners.len() / 2 + 1,
-        Level::All => owners.len(),
-    };
-    wanted.min(owners.len())
+        Level::All => owners.len().max(1),
+    }
 }
 
 /// If too few `owners` hold a version for `level`, returns how many do and how many should.

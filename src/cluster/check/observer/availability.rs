@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Fault};
-use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::check::rules::{Finding, asked, shown};
 use crate::cluster::{Checkers, Probe, World};
 use crate::node::ClientAnswer;
 use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
@@ -58,7 +58,7 @@ impl Checkers {
         let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
         let able_since = impairments.running_since(world, coordinator).max(hindered_until);
         let is_usable = |node: &&NodeId| impairments.usable_since(world, coordinator, **node, answer) < started;
-        let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= answer.level.need(set.len());
+        let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
         if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());

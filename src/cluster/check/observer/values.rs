@@ -3,7 +3,7 @@
 //! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
 use crate::cluster::check::rules::values::ValueChecker;
-use crate::cluster::check::rules::{Finding, QuorumClaim, shown};
+use crate::cluster::check::rules::{Finding, QuorumClaim, asked, shown};
 use crate::cluster::{Checkers, Cluster, OperationId, World};
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
@@ -111,7 +111,7 @@ impl Checkers {
         let sets = || observer.moves.write_sets(read.epoch, read.key.token());
 
         // ONE is a majority of a single replica, but not of the two that it takes over from.
-        let is_majority = sets().all(|owners| 2 * read.level.need(owners.len()) > owners.len());
+        let is_majority = sets().all(|owners| 2 * asked(read.level, &owners) > owners.len());
         if is_majority {
             let finding = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
             self.violations.report(world, finding);
