@@ -14,6 +14,8 @@ mod limits;
 mod named_enum;
 pub mod rng;
 pub(crate) mod sync;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -85,7 +85,10 @@ fn values_expire() {
     store.set_with_ttl("long", "x", Duration::from_secs(3_600)).unwrap();
     store.set_with_ttl("for ever", "x", Duration::MAX).unwrap();
     store.set_with_ttl("short", "x", Duration::from_millis(1)).unwrap();
+    #[expect(clippy::disallowed_methods, reason = "the store runs by the wall clock")]
+    let started = std::time::Instant::now();
     while store.exists("short").unwrap() {
+        assert!(started.elapsed() < Duration::from_secs(120), "the key does not expire");
         std::thread::yield_now();
     }
     assert_eq!(store.get("short").unwrap(), None);

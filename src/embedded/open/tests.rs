@@ -8,6 +8,7 @@ use crate::embedded::KeyValueStore;
 use crate::ring::topology::TopologyRecord;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
+use crate::types::testing::wait_until;
 
 /// What a store must hold: of each key the versions it may have, the acknowledged one first. A write without an
 /// answer may have taken effect or not.
@@ -439,9 +440,7 @@ fn idle_store_syncs_in_background() {
     store.set("key", "a value").unwrap();
     let is_durable =
         || memory.after_power_loss().dump().values().any(|bytes| bytes.windows(7).any(|seven| seven == b"a value"));
-    while !is_durable() {
-        std::thread::yield_now();
-    }
+    wait_until("the value is synced", is_durable);
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod hostile;
 use crate::api::Error;
 use crate::storage::StorageError;
 use crate::types::LimitError;
+use crate::types::testing::wait_until;
 
 use proptest::prelude::*;
 
@@ -486,9 +487,7 @@ fn shutdown_drains_in_flight_requests() {
     let (mut working, mut idle) = (server.connect(), server.connect());
     assert_eq!(idle.ask("GET", "/healthz", "", "").status, 200);
     working.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    while !server.fake.last_call().starts_with("get") {
-        std::thread::yield_now();
-    }
+    wait_until("the request arrives", || server.fake.last_call().starts_with("get"));
     server.stop();
     assert!(idle.is_closed());
     assert!(!working.hears(Duration::from_millis(50)));
@@ -504,9 +503,7 @@ fn shutdown_gives_up_after_timeout() {
     let mut server = Server::start(HttpLimits { finish: Duration::from_millis(50), ..HttpLimits::default() });
     let mut client = server.connect();
     client.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    while !server.fake.last_call().starts_with("get") {
-        std::thread::yield_now();
-    }
+    wait_until("the request arrives", || server.fake.last_call().starts_with("get"));
     server.stop();
     server.join();
     assert!(client.is_closed());

@@ -23,6 +23,7 @@ use crate::embedded::KeyValueStore;
 use crate::server::limits::descriptors_for_connections;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::testing::wait_until;
 
 /// A cluster behind an endpoint, in this process. It ends with the test.
 struct Served {
@@ -181,14 +182,12 @@ fn max_clients_is_enforced() {
     }
     // Who leaves makes room.
     clients.pop();
-    loop {
+    wait_until("a new client is served", || {
         let mut next = served.client();
         next.send("PING\r\n");
         let mut first = [0; 1];
-        if next.stream.read(&mut first).is_ok_and(|length| length == 1) && first == *b"+" {
-            break;
-        }
-    }
+        next.stream.read(&mut first).is_ok_and(|length| length == 1) && first == *b"+"
+    });
 }
 
 /// What is served unless it is said otherwise.
@@ -252,9 +251,10 @@ fn large_replies_keep_output_buffer_bounded() {
         }
         String::from_utf8(text).unwrap()
     };
-    while asked(&mut other, "INFO stats").contains("clients_held_back:0\r\n") {
+    wait_until("a client is held back", || {
         thread::sleep(Duration::from_millis(10));
-    }
+        !asked(&mut other, "INFO stats").contains("clients_held_back:0\r\n")
+    });
     let clients = asked(&mut other, "CLIENT LIST");
     let unsent = |line: &str| line.split(' ').find_map(|field| field.strip_prefix("omem=")?.parse::<usize>().ok());
     let most = clients.lines().filter_map(unsent).max().unwrap();

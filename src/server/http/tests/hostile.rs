@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::super::counters::HostileKind;
 use super::super::*;
 use super::fake::{Reply, Server};
+use crate::types::testing::wait_until;
 
 /// Times that a test can wait for, and that an honest request on a busy machine still keeps.
 fn quick() -> Server {
@@ -354,9 +355,10 @@ fn slow_reader_is_disconnected() {
     let mut client = server.connect();
     client.send(request("GET /kv/large", "", ""));
     let mut honest = server.connect();
-    while server.counters.hostile(HostileKind::SlowReader) == 0 {
+    wait_until("the slow reader is cut off", || {
         assert_eq!(honest.ask("GET", "/healthz", "", "").status, 200);
-    }
+        server.counters.hostile(HostileKind::SlowReader) > 0
+    });
     assert_eq!(server.counters.hostile(HostileKind::SlowReader), 1);
     // It gets what was on the way, and then the end.
     let is_cut = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use super::*;
 use crate::types::rng::Rng;
+use crate::types::testing::wait_until;
 
 const THREADS: u32 = 8;
 const STEPS: u64 = 12_000;
@@ -154,9 +155,7 @@ fn discard_is_logged_shard_by_shard() {
     std::thread::scope(|scope| {
         let held_up = store.table.lock(last.last);
         let discard = scope.spawn(|| store.discard(Epoch(0), &[TokenRange::ALL]).map(|_| ()));
-        while store.table.lock(Token(2 << 62)).keys() > 0 {
-            std::thread::yield_now();
-        }
+        wait_until("the discard passes the middle", || store.table.lock(Token(2 << 62)).keys() == 0);
         store.sync().unwrap();
         let check = &mut |_: Location, record: Record| {
             if let RecordBody::Discard { ranges, .. } = record.body {
