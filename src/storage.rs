@@ -6,9 +6,9 @@
 //!
 //! Code belongs here if it decides which bytes are on disk, and when. It knows ranges of tokens but not their owners.
 //!
-//! Tests: each part has a `tests.rs` in its folder. `log/tests/crash.rs`, `recovery/tests/` and `store/tests/crash.rs`
-//! crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models; `tests/stress/` and
-//! `tests/shuttle/main.rs` run more damage and thread schedules.
+//! Tests: each part has a `tests.rs` in its folder. `log/tests/crash.rs`, `log/recovery/tests/` and
+//! `store/tests/crash.rs` crash at every step; `store/tests/model.rs` and `table/tests.rs` compare with naive models;
+//! `tests/stress/` and `tests/shuttle/main.rs` run more damage and thread schedules.
 
 pub mod cache;
 mod cache_line;
@@ -17,7 +17,6 @@ pub mod disk;
 mod error;
 pub mod log;
 pub mod record;
-mod recovery;
 pub mod store;
 mod table;
 

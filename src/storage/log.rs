@@ -15,16 +15,17 @@
 
 pub(super) mod files;
 mod merge;
-pub(super) mod reader;
+mod reader;
+mod recovery;
 mod rescan;
-pub(super) mod segments;
-pub(super) mod writer;
+mod segments;
+mod writer;
 
 use std::{fmt, io};
 
 use super::disk::{Disk, DiskFile};
 use super::record::{self, Record, RecordError};
-use super::{StorageError, lock, recovery};
+use super::{StorageError, lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, OnceLock};
 use crate::types::{Time, named_enum};
@@ -328,7 +329,7 @@ impl Log {
 }
 
 /// Returns the ordinal of the log's segment number `index`, before any merge.
-pub(super) fn ordinal(index: usize) -> u32 {
+fn ordinal(index: usize) -> u32 {
     (index as u32) << GENERATION_BITS
 }
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::super::StorageError;
-use super::super::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault};
-use super::super::log::testing::{
+use crate::storage::StorageError;
+use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault};
+use crate::storage::log::testing::{
     UID, all_bodies, bodies, body, crash_states, durable, identity, open, open_on, options, recover_prefix, written,
 };
-use super::super::log::{Log, LogIdentity, LogOptions, SyncPolicy, TornTail};
-use super::super::record::{self, HEADER_BYTES, Record, SegmentHeader};
+use crate::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy, TornTail};
+use crate::storage::record::{self, HEADER_BYTES, Record, SegmentHeader};
 use crate::types::Epoch;
 
 mod damage;

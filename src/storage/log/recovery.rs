@@ -22,13 +22,13 @@ mod scan;
 
 use std::io;
 
-use super::StorageError;
-use super::disk::{Disk, DiskFile};
-use super::log::files::{LogFiles, LossMarker, mark_newest};
-use super::log::segments::Segment;
-use super::log::writer::WrittenEnd;
-use super::log::{self, Location, Log, LogIdentity, LogRecovery};
-use super::record::{Record, SegmentHeader};
+use super::files::{LogFiles, LossMarker, mark_newest};
+use super::segments::Segment;
+use super::writer::WrittenEnd;
+use super::{Location, Log, LogIdentity, LogRecovery, ordinal};
+use crate::storage::StorageError;
+use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::record::{Record, SegmentHeader};
 use crate::types::sync::Arc;
 use scan::LogScan;
 
@@ -82,7 +82,7 @@ pub(super) fn recover(
         Some(last) => last,
         None => {
             let header = SegmentHeader::after(identity.uid, report.last_sequence, epoch);
-            let segment = Segment::new(directory, log::ordinal(files.segments.len()), header);
+            let segment = Segment::new(directory, ordinal(files.segments.len()), header);
             (segment.create(disk, directory)?, segment)
         }
     };
