@@ -44,7 +44,7 @@ pub use replica::{Durability, Replica, Staged};
 
 use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};
 use crate::protocol::election::HardState;
-use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, RunId, TaskId};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, TaskId};
 use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
@@ -57,7 +57,7 @@ use crate::storage::log::SyncPolicy;
 use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
+use crate::types::{Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
 use commit::{Deferred, GroupCommit};
 use wall_clock::ClockWatch;
 

@@ -11,7 +11,6 @@ use super::inner::StoreInner;
 use super::settings::StoreSettings;
 use crate::api::Error;
 use crate::node::Replica;
-use crate::protocol::envelope::RunId;
 use crate::protocol::ring_change::Change;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
@@ -25,7 +24,7 @@ use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::store::RecoveredState;
 use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
-use crate::types::{Epoch, NodeId, Version};
+use crate::types::{Epoch, NodeId, RunId, Version};
 
 /// The size limit of a segment in memory: 4 MiB. Small segments are merged sooner, and so take less memory.
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;

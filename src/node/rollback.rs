@@ -1,9 +1,9 @@
 //! The node as a [`Witness`] of the others' logs, and its reaction when a witness says that its own was rolled back.
 
 use super::{Durability, Node, NodeEvent, Now};
-use crate::protocol::envelope::{Envelope, RunId};
+use crate::protocol::envelope::Envelope;
 use crate::protocol::witness::{LogClaim, Witness};
-use crate::types::NodeId;
+use crate::types::{NodeId, RunId};
 
 impl Node {
     /// Returns the marks that this node knows, its own among them. The runtime may save them for the next start.

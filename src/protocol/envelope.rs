@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::agent::{AgentMessage, ChangeId};
 use super::message::{Refusal, Reply, Request};
 use super::witness::LogClaim;
-use crate::types::{Entry, Key, NodeId, Time, Version};
+use crate::types::{Entry, Key, NodeId, RunId, Time, Version};
 
 /// A message from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -111,14 +111,6 @@ impl RequestId {
 /// The unique number of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct OperationId(pub u64);
-
-/// The id of one start of a node: 64 random bits that no later start uses again.
-///
-/// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
-/// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it
-/// that a node has restarted in the middle of a change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RunId(pub u64);
 
 /// The number of one put or get at its coordinator. A delete has two: it reads, then writes a tombstone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::envelope::RunId;
-use crate::types::{Epoch, NodeId};
+use crate::types::{Epoch, NodeId, RunId};
 
 /// The synced end of a log. It never falls, unless the log loses synced records.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use kvsim::internals::protocol::agent;
-use kvsim::internals::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
+use kvsim::internals::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim::internals::protocol::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
 use kvsim::internals::topology::Topology;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RunId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;

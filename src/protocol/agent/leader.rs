@@ -21,11 +21,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Agent, AgentEvent, AgentOutbox};
 use crate::protocol::election::{ELECTION_BOUND, ElectionOutbox};
-use crate::protocol::envelope::RunId;
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, Level, Limits, NodeId, Time};
+use crate::types::{Epoch, Level, Limits, NodeId, RunId, Time};
 
 /// Identifies a change. Answers carry it, so that those to an earlier leader, or an earlier run of this one, are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

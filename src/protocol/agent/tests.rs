@@ -5,14 +5,13 @@ mod leader_tasks;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
-use crate::protocol::envelope::RunId;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Reply, Request};
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
 use crate::ring::topology::Stage;
 use crate::types::rng::Rng;
-use crate::types::{Epoch, RangeDigest};
+use crate::types::{Epoch, RangeDigest, RunId};
 
 /// Agents, what is on its way to them, and what happened, in order.
 struct World {

@@ -11,9 +11,9 @@ use super::frame::FrameContent;
 use super::*;
 use crate::protocol::agent;
 use crate::protocol::election;
-use crate::protocol::envelope::{Body, RequestId, RunId};
+use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::types::{Entry, Key, LimitError, MAX_NODES, MAX_VALUE_CAP, NodeId};
+use crate::types::{Entry, Key, LimitError, MAX_NODES, MAX_VALUE_CAP, NodeId, RunId};
 use samples::{book, entry, envelopes, key};
 
 fn encoded(envelope: &Envelope) -> Vec<u8> {

@@ -8,12 +8,12 @@ use crate::cluster::check::ack_history::UnsyncedLoss;
 use crate::cluster::check::rules::QuorumClaim;
 use crate::cluster::{Backing, ClusterConfig, OperationId, Trap, TrapEffect};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
-use crate::protocol::envelope::{RequestId, RunId};
+use crate::protocol::envelope::RequestId;
 use crate::protocol::message::Request;
 use crate::ring::topology::Stage;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Key, Level, TokenRange};
+use crate::types::{Key, Level, RunId, TokenRange};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use crate::protocol::agent::{self, ChangeId};
 use crate::protocol::election::{self, TopologyOrder};
-use crate::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
+use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::wire::{Envelope, PeerAddr, PeerList};
 use crate::protocol::witness::{LogClaim, LogMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
-use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
+use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, Version};
 
 pub(super) const EPOCH: Epoch = Epoch(300);
 const VERSION: Version = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 200 };
