@@ -45,6 +45,7 @@
 
 mod hard_state;
 mod message;
+mod pending_sync;
 mod replication;
 mod voting;
 
@@ -55,7 +56,8 @@ use self::ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, 
 use super::quorum::Tally;
 use crate::ring::topology::Topology;
 use crate::types::{NodeId, Time};
-use hard_state::{JointVoters, PendingSync};
+use hard_state::JointVoters;
+use pending_sync::PendingSync;
 
 pub use hard_state::{AcceptedTopology, HardState, LOST_VOTE, TopologyOrder};
 pub use message::{ElectionEvent, ElectionMessage, ElectionOutbox};

@@ -1,14 +1,14 @@
 //! The two kinds of frame content, and the checks on them.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::frame::{self, FrameContent, FrameError};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::{Reply, Request};
 use crate::ring::topology::MAX_VOTERS;
-use crate::types::{MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_label};
+use crate::types::{Limits, MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_label};
 
 /// The addresses of the nodes: at most [`MAX_NODES`], ascending by node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,29 +30,24 @@ pub struct PeerAddr {
 /// The longest address, in bytes: room for a host name and a port.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
-impl Envelope {
-    /// Appends its frame to `into`.
-    ///
-    /// # Errors
-    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
-    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
-        frame::append(self, into)
-    }
-}
+/// The longest content of a frame, in bytes. Beside the keys and values it has 4 MiB for the rest: the floors of all
+/// ranges of a node with the most virtual nodes and replicas take less than half of that.
+pub const MAX_CONTENT_BYTES: usize = Limits::DEFAULT.frame_bytes + (4 << 20);
 
-impl PeerList {
-    /// Appends its frame to `into`.
-    ///
-    /// # Errors
-    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
-    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
-        frame::append(self, into)
-    }
+/// A type that a frame can carry.
+pub(super) trait FrameContent: Serialize + DeserializeOwned {
+    /// The kind byte in the frame's header.
+    const KIND: u8;
+    /// The length of the longest valid encoding.
+    const MAX_BYTES: usize;
+
+    /// Returns `false` if the content exceeds a limit or breaks an order that its reader relies on.
+    fn is_valid(&self) -> bool;
 }
 
 impl FrameContent for Envelope {
     const KIND: u8 = 1;
-    const MAX_BYTES: usize = frame::MAX_CONTENT_BYTES;
+    const MAX_BYTES: usize = MAX_CONTENT_BYTES;
 
     fn is_valid(&self) -> bool {
         match &self.body {

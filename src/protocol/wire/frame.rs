@@ -1,19 +1,13 @@
 //! Encodes and decodes frames: header, content and checksum.
 
 use postcard::ser_flavors::Flavor;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Envelope, PeerList};
-use crate::types::Limits;
+use super::content::{FrameContent, MAX_CONTENT_BYTES, PeerList};
+use crate::protocol::envelope::Envelope;
 
 /// The format version that this build writes. It reads no other.
 pub const VERSION: u8 = 4;
-
-/// The longest content of a frame, in bytes. Beside the keys and values it has 4 MiB for the rest: the floors of all
-/// ranges of a node with the most virtual nodes and replicas take less than half of that.
-pub const MAX_CONTENT_BYTES: usize = Limits::DEFAULT.frame_bytes + (4 << 20);
 
 /// A decoded frame.
 #[derive(Clone, Debug)]
@@ -114,19 +108,28 @@ impl Iterator for Frames<'_> {
     }
 }
 
-/// A type that a frame can carry.
-pub(super) trait FrameContent: Serialize + DeserializeOwned {
-    /// The kind byte in the frame's header.
-    const KIND: u8;
-    /// The length of the longest valid encoding.
-    const MAX_BYTES: usize;
+impl Envelope {
+    /// Appends its frame to `into`.
+    ///
+    /// # Errors
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
+        append(self, into)
+    }
+}
 
-    /// Returns `false` if the content exceeds a limit or breaks an order that its reader relies on.
-    fn is_valid(&self) -> bool;
+impl PeerList {
+    /// Appends its frame to `into`.
+    ///
+    /// # Errors
+    /// [`FrameError::Unsound`] or [`FrameError::TooLong`] if it is outside the limits. Then `into` is unchanged.
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
+        append(self, into)
+    }
 }
 
 /// Appends the frame of `content` to `into`. On an error `into` is unchanged.
-pub(super) fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameError> {
+fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameError> {
     if !content.is_valid() {
         return Err(FrameError::Unsound);
     }
