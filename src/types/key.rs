@@ -11,6 +11,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::limits::MAX_KEY_BYTES;
 use super::{LimitError, Token};
 
 /// A key and its token. Ordered by (token, bytes): the order of pages, cursors and tables.
@@ -21,8 +22,8 @@ pub struct Key {
 }
 
 impl Key {
-    /// The longest key, in bytes.
-    pub const MAX_LEN: usize = 1_024;
+    /// The longest key: 1,024 bytes.
+    pub const MAX_LEN: usize = MAX_KEY_BYTES;
 
     /// Creates a key.
     ///

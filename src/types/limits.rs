@@ -2,6 +2,8 @@
 
 use super::{Diagnostic, ErrorCode, error_with_diagnostic};
 
+/// The longest key, in bytes.
+pub(super) const MAX_KEY_BYTES: usize = 1_024;
 /// The upper bound of `--max-value`, in bytes.
 pub const MAX_VALUE_CAP: usize = 16 << 20;
 /// The default limit of a value, in bytes.
@@ -97,7 +99,7 @@ impl Limits {
     pub const DEFAULT: Limits = Limits {
         page_keys: 500,
         page_bytes: 256 << 10,
-        frame_bytes: super::Key::MAX_LEN + MAX_VALUE_CAP,
+        frame_bytes: MAX_KEY_BYTES + MAX_VALUE_CAP,
         streams: 16,
         hint_window: 16,
         repair_parts: 16,
