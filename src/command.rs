@@ -21,6 +21,7 @@ pub mod findings;
 pub mod grammar;
 pub mod help;
 pub mod latency;
+pub mod numbers;
 pub mod parse;
 mod query;
 pub mod render;
@@ -30,6 +31,7 @@ pub mod split;
 pub mod suggest;
 pub mod topics;
 pub mod units;
+pub mod wrap;
 
 pub use availability::alternative;
 pub use error::{CommandError, UsageError};

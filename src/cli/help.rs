@@ -4,7 +4,7 @@ use clap::error::ErrorKind;
 
 use super::{command, queries};
 use crate::command::help::{self, HelpSubject};
-use crate::command::render::fold;
+use crate::command::wrap::fold;
 use crate::command::{UsageError, escape, topics};
 use crate::shell;
 

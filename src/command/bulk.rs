@@ -14,7 +14,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
 use super::error::{CommandError, lines_are};
-use super::render::counted;
+use super::numbers::counted;
 use super::response::{LoadProgress, Response};
 use super::{Milestone, ProgressFn, escape, files};
 use crate::api::summary::down_note;

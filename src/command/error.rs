@@ -3,7 +3,7 @@
 use std::io;
 
 use super::grammar::{self, Spec};
-use super::render::counted;
+use super::numbers::counted;
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
 use crate::api::Error;

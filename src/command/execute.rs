@@ -1,7 +1,7 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
+use super::numbers::{clock, counted};
 use super::parse::FaultCommand;
-use super::render::{clock, counted};
 use super::response::{KeyResult, LoadProgress, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency};
 use crate::api::{

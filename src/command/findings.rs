@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::numbers;
+
 /// An answer with tables and plots.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
@@ -53,17 +55,17 @@ impl Figure {
 
     /// Returns a cell with a whole number.
     pub fn count(field: &'static str, heading: &'static str, count: u64) -> Figure {
-        Figure::new(field, heading, count, super::render::grouped(count))
+        Figure::new(field, heading, count, numbers::grouped(count))
     }
 
     /// Returns a cell with a number, shown with three significant digits.
     pub fn number(field: &'static str, heading: &'static str, number: f64) -> Figure {
-        Figure::new(field, heading, number, super::render::significant(number))
+        Figure::new(field, heading, number, numbers::significant(number))
     }
 
     /// Returns a cell with a number from 0 to 1, shown as a percentage.
     pub fn chance(field: &'static str, heading: &'static str, chance: f64) -> Figure {
-        Figure::new(field, heading, chance, super::render::chance(chance))
+        Figure::new(field, heading, chance, numbers::chance(chance))
     }
 
     /// Returns a cell with words.

@@ -2,8 +2,8 @@
 
 use super::alternative;
 use super::grammar::{self, HelpGroup, SPECS, Spec};
-use super::render::{flow, fold};
 use super::topics::{self, TOPICS, Topic};
+use super::wrap::{flow, fold};
 
 /// The subject of `help`.
 #[derive(Clone, Copy, Debug)]

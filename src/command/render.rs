@@ -8,7 +8,6 @@ pub mod json;
 mod membership;
 mod metrics;
 mod nodes;
-mod numbers;
 mod plot;
 mod ring;
 mod ring_change;
@@ -20,12 +19,11 @@ mod writer;
 pub use axis::{PlotLayout, bar_scale};
 pub use explain::{diagram, is_same_loss, participants};
 pub use findings::Column;
-pub use numbers::{bytes, chance, clock, counted, duration_literal, grouped, percent, significant, timespan};
-pub use plot::{clipped, widest};
 pub use text::TextStyle;
 pub use tips::{Tip, tip};
-pub use writer::{TextWriter, flow, fold};
+pub use writer::TextWriter;
 
+use super::numbers::timespan;
 use crate::types::Time;
 
 /// The clock that measured the durations in a response.

@@ -6,7 +6,8 @@ use std::f64::consts::TAU;
 
 use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::cluster::Cluster;
-use crate::command::render::{counted, is_same_loss, participants, percent, timespan};
+use crate::command::numbers::{counted, percent, timespan};
+use crate::command::render::{is_same_loss, participants};
 use crate::types::{Time, escape};
 pub use plots::{findings, plot};
 

@@ -54,7 +54,7 @@ use super::http::{HttpLimits, HttpServer};
 use super::limits::descriptors_for_connections;
 use crate::api::Error;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::command::render::counted;
+use crate::command::numbers::counted;
 use crate::embedded::KeyValueStore;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;

@@ -18,7 +18,7 @@ use super::undo::is_inspection;
 use crate::api::Error;
 use crate::api::recording::QuizQuestion;
 use crate::cluster::Backing;
-use crate::command::render::fold;
+use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, files};
 
 /// A lesson that is being played.

@@ -10,7 +10,7 @@ use crate::api::error::first_names;
 use crate::api::{Error, OpenReport};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::escape;
-use crate::command::render::counted;
+use crate::command::numbers::counted;
 use crate::command::script_header::DEFAULT_NODES;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;

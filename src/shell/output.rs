@@ -7,7 +7,8 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::command::render::{TextStyle, TextWriter, bytes, clock, grouped, json, text, tip};
+use crate::command::numbers::{bytes, clock, grouped};
+use crate::command::render::{TextStyle, TextWriter, json, text, tip};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response};
 

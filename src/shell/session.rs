@@ -11,7 +11,7 @@ use super::script::{Script, file_error};
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, live, open, sandbox};
 use crate::api::Backend;
-use crate::command::render::timespan;
+use crate::command::numbers::timespan;
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};

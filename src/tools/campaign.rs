@@ -33,7 +33,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile};
 use crate::cluster::Cluster;
-use crate::command::render::{TextStyle, TextWriter, grouped};
+use crate::command::numbers::grouped;
+use crate::command::render::{TextStyle, TextWriter};
 use crate::command::{grammar::ArgKind, units};
 
 /// The flags of `kvsim simulate` itself.

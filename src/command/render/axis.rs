@@ -1,7 +1,7 @@
 //! The scales and ticks of plots, for the terminal and for SVG. A place is a number from 0 to 1 along an axis.
 
-use super::grouped;
 use crate::command::findings::Scale;
+use crate::command::numbers::grouped;
 
 /// The parts of a plot with curves, each at its place.
 #[derive(Debug)]

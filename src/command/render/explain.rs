@@ -1,8 +1,9 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
-use super::{TextWriter, metrics, ring, timespan};
+use super::{TextWriter, metrics, ring};
 use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::escape;
+use crate::command::numbers::timespan;
 use crate::types::Time;
 
 /// Explains a put of the value `put`, or a get.

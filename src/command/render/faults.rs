@@ -1,7 +1,8 @@
 //! The responses of fault commands: the new state.
 
-use super::{TextWriter, counted, metrics, timespan};
+use super::{TextWriter, metrics};
 use crate::api::{DiskFault, Fault, FaultReport, HealReport};
+use crate::command::numbers::{counted, timespan};
 use crate::types::Time;
 
 /// Shows a fault that was injected, changed or ended.

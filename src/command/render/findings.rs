@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::json::merge;
-use super::plot::{self, widest};
-use super::{TextWriter, fold};
+use super::{TextWriter, plot};
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
+use crate::command::wrap::{fold, widest};
 
 pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
     let width = out.style.width;

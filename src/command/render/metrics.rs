@@ -1,12 +1,12 @@
 //! `metrics` and the report of simulated clients: operations by kind, their latencies, and writes that were lost.
 
-use super::numbers::{precise_clock, share};
-use super::{TextWriter, bytes, clock, counted, grouped, timespan};
+use super::TextWriter;
 use crate::api::{
     ClientsReport, LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, ReadReport,
     Stall, WriteSummary,
 };
 use crate::command::escape;
+use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
 use crate::protocol::hints::{HintCounts, HintOutcome};
 use crate::types::Time;
 

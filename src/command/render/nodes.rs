@@ -1,8 +1,8 @@
 //! `nodes`, `stats` and `status`: tables with a row for each node.
 
-use super::numbers::share;
-use super::{TextWriter, TimeBase, bytes, counted, grouped};
+use super::{TextWriter, TimeBase};
 use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeStatus, OperationCounts, StatsReport, StatusReport};
+use crate::command::numbers::{bytes, counted, grouped, share};
 
 pub(super) fn nodes(out: &mut TextWriter, nodes: &[NodeReport], change: Option<&ChangeUnderWay>) {
     let rows = nodes.iter().map(|node| [node.id.clone(), state(node), grouped(node.tokens.into())]);

@@ -4,8 +4,8 @@ use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
 use super::{PlotLayout, TextWriter, bar_scale};
-use crate::command::escape;
 use crate::command::findings::Plot;
+use crate::command::wrap::{clipped, widest};
 
 pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
@@ -18,18 +18,6 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
         }
         Plot::Bars { bars, limit, .. } => draw_bars(out, bars, limit.as_ref(), width),
     }
-}
-
-/// Escapes a label, and cuts it to `width` columns.
-pub fn clipped(label: &str, width: usize) -> String {
-    let label = escape::escaped(label.as_bytes());
-    if measure_text_width(&label) <= width {
-        return label;
-    }
-    // The last column is left for the ellipsis.
-    let starts = label.char_indices().map(|(end, _)| &label[..end]);
-    let longest = starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default();
-    format!("{longest}…")
 }
 
 fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
@@ -201,11 +189,6 @@ impl Canvas {
 
 fn nearest(place: f64, cells: usize) -> usize {
     (place * (cells - 1) as f64).round() as usize
-}
-
-/// Returns the number of columns of the widest text.
-pub fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
-    texts.into_iter().map(|text| measure_text_width(text.as_ref())).max().unwrap_or(0)
 }
 
 /// The label of any tick fits in this many columns.

@@ -2,10 +2,11 @@
 //!
 //! The picture has a row for each node, and shows a part of the ring from left to right, to scale.
 
-use super::numbers::shares;
-use super::{TextWriter, counted, significant, widest};
+use super::TextWriter;
 use crate::api::{OwnerReport, Placement, RingReport};
 use crate::command::escape;
+use crate::command::numbers::{counted, shares, significant};
+use crate::command::wrap::{clipped, widest};
 use crate::types::Key;
 
 pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
@@ -57,7 +58,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     let headings = window.as_ref().map(|window| window.headings(key)).unwrap_or_default();
     for (title, heading) in titles.iter().zip(headings) {
         if !title.is_empty() || !heading.is_empty() {
-            out.row(&super::clipped(format!("{title:left$} {heading}").trim_end(), width));
+            out.row(&clipped(format!("{title:left$} {heading}").trim_end(), width));
         }
     }
 

@@ -1,9 +1,9 @@
 //! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
 
-use super::numbers::share;
-use super::{TextWriter, TimeBase, bytes, counted, grouped, percent};
+use super::{TextWriter, TimeBase};
 use crate::api::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::command::escape;
+use crate::command::numbers::{bytes, counted, grouped, percent, share};
 use crate::protocol::ring_change::RepairStats;
 use crate::types::Time;
 

@@ -1,9 +1,10 @@
 //! `show`: where the data is, in the whole cluster, on one node, or of one key.
 
-use super::numbers::shares;
-use super::{TextWriter, counted, flow, grouped, nodes, widest};
+use super::{TextWriter, nodes};
 use crate::api::{CopyState, NodeReport, ReplicaCopy, StatsReport};
 use crate::command::escape;
+use crate::command::numbers::{counted, grouped, shares};
+use crate::command::wrap::{flow, widest};
 
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
 pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {

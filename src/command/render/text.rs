@@ -1,13 +1,13 @@
 //! Text for people. The first line carries the answer; details are dim.
 
-use super::numbers::precise_clock;
 use super::{
-    TextWriter, TimeBase, bytes, clock, counted, explain, faults, findings, flow, group_by_key, grouped, membership,
-    metrics, nodes, percent, ring, ring_change, show,
+    TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring, ring_change, show,
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
+use crate::command::numbers::{bytes, clock, counted, grouped, percent, precise_clock};
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
+use crate::command::wrap::flow;
 use crate::command::{escape, help};
 use crate::types::Time;
 

@@ -1,7 +1,7 @@
 //! Tips for a person at the prompt: what to try after a command. They are no part of its response.
 
-use super::duration_literal;
 use crate::api::{DiskFault, Fault, WriteReport};
+use crate::command::numbers::duration_literal;
 use crate::command::response::{PutResponse, Response};
 use crate::protocol::hlc::MAX_AHEAD;
 

@@ -1,12 +1,13 @@
-//! [`TextWriter`], which collects the lines of a response, and functions that break text into lines.
+//! [`TextWriter`], which collects the lines of a response.
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, pad_str};
 
 use super::text::with_prefix;
-use super::{TextStyle, TimeBase, widest};
+use super::{TextStyle, TimeBase};
 use crate::api::Diagnostic;
 use crate::command::escape;
+use crate::command::wrap::{fold, widest};
 
 /// A buffer for text output. It escapes all text, and only it adds colour.
 ///
@@ -146,51 +147,3 @@ impl TextWriter {
 
 /// The number of columns that a table keeps in the narrowest window.
 const MIN_COLUMNS: usize = 4;
-
-/// Breaks `text` between words into lines of at most `width` characters. Indents the lines after the first.
-///
-/// Keeps runs of spaces within a line. Never breaks a word, or a number from its `%`.
-pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut rest = text.to_owned();
-    while let Some((end, c)) = rest.char_indices().nth(width) {
-        // The first character beyond the width is included: if it is a space, the line is exactly full.
-        let start = rest.get(..end + c.len_utf8()).unwrap_or_default();
-        let mut spaces = start.rmatch_indices(' ').map(|(at, _)| at);
-        let Some(at) = spaces.find(|at| !rest[at + 1..].starts_with('%')) else { break };
-        // A break within the indent would not shorten the rest, and the loop would never end.
-        if at <= indent {
-            break;
-        }
-
-        let tail = rest.split_off(at);
-        lines.push(rest);
-        rest = " ".repeat(indent) + tail.trim_start();
-    }
-    lines.push(rest);
-    lines
-}
-
-/// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.
-///
-/// The lines after the first are indented by the length of the prefix.
-pub fn flow(prefix: &str, items: impl IntoIterator<Item: AsRef<str>>, separator: &str, width: usize) -> Vec<String> {
-    // A line that breaks ends with the separator, so each item must leave room for it.
-    let end = separator.trim_end();
-    let mut lines = Vec::new();
-    let mut line = prefix.to_owned();
-    for (nth, item) in items.into_iter().enumerate() {
-        if nth > 0 && line.len() + separator.len() + item.as_ref().len() + end.len() > width {
-            lines.push(line + end);
-            line = " ".repeat(prefix.len());
-        } else if nth > 0 {
-            line += separator;
-        }
-        line += item.as_ref();
-    }
-    lines.push(line);
-    lines
-}
-
-#[cfg(test)]
-mod tests;

@@ -3,7 +3,8 @@
 use super::{COLORS, INK, Point, Svg};
 use crate::api::recording::PlotImage;
 use crate::command::findings::{Findings, Plot};
-use crate::command::render::{PlotLayout, bar_scale, clipped, fold, widest};
+use crate::command::render::{PlotLayout, bar_scale};
+use crate::command::wrap::{clipped, fold, widest};
 use crate::types::escape;
 
 /// Draws the headline with all plots below it.

@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use super::flags::{Settings, Workload};
 use super::workers::Measurement;
 use crate::command::escape;
-use crate::command::render::{TextStyle, TextWriter, counted, grouped, significant, widest};
+use crate::command::numbers::{counted, grouped, significant};
+use crate::command::render::{TextStyle, TextWriter};
+use crate::command::wrap::widest;
 use crate::storage::log::SyncPolicy;
 
 /// The result of one workload.

@@ -6,7 +6,7 @@ use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, Staleness
 use super::{QueryContext, bar_plot, line_plot, measure, table};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings, Plot, Scale};
-use crate::command::render::{chance, counted, significant};
+use crate::command::numbers::{chance, counted, significant};
 use crate::protocol::operation::RETRY_EVERY;
 use crate::types::MAX_COPIES;
 

@@ -10,7 +10,7 @@ use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, default_copies,
 use super::plan::{TERABYTE, duration, read_bandwidth, read_data, restore_seconds};
 use super::{QueryContext, line_plot, table};
 use crate::command::findings::{Figure, Findings, Plot, Scale};
-use crate::command::render::{bytes, chance, counted, grouped, significant};
+use crate::command::numbers::{bytes, chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, units};
 use crate::types::MAX_COPIES;
 use sets::{ReplicaSets, all_dead};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::QueryContext;
 use crate::command::UsageError;
-use crate::command::render::grouped;
+use crate::command::numbers::grouped;
 use crate::ring::Member;
 use crate::types::{MAX_NODES, MAX_VNODES, NodeId, TokenRange};
 

@@ -4,7 +4,7 @@ use super::distribution::{Distribution, share_range};
 use super::staleness::{MAX_REPLICAS, QuorumTimes, Quorums, milliseconds_bar};
 use super::{bar_plot, table};
 use crate::command::findings::{Figure, Findings, Plot};
-use crate::command::render::{chance, counted, significant};
+use crate::command::numbers::{chance, counted, significant};
 use crate::command::{Query, UsageError};
 
 /// The limits that were given. Times are in milliseconds.

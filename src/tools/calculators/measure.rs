@@ -14,7 +14,7 @@ use crate::api::{Error, OpReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings};
-use crate::command::render::{chance, grouped, significant, timespan};
+use crate::command::numbers::{chance, grouped, significant, timespan};
 use crate::protocol::operation::{RETRY_EVERY, WIDEN_AFTER};
 use crate::ring::{Member, Ring};
 use crate::types::rng::RngStreams;

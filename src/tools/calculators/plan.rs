@@ -12,7 +12,7 @@ use super::{QueryContext, bar_plot, table};
 use crate::api::Error;
 use crate::api::movement::transfers;
 use crate::command::findings::{Figure, Findings};
-use crate::command::render::{bytes, counted, grouped, significant};
+use crate::command::numbers::{bytes, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, escape, grammar, units};
 use crate::ring::{Member, Ring};
 use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};

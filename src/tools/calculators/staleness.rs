@@ -14,7 +14,7 @@ use super::{Pool, QueryContext};
 use crate::api::latency::Latency;
 use crate::cluster::delays::Delays;
 use crate::command::findings::Figure;
-use crate::command::render::{chance, counted, grouped, significant};
+use crate::command::numbers::{chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, latency, units};
 use crate::protocol::operation::WIDEN_AFTER;
 use crate::types::Time;

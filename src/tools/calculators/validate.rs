@@ -8,7 +8,7 @@ mod placement;
 use super::{QueryContext, bar_plot, table};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings};
-use crate::command::render::counted;
+use crate::command::numbers::counted;
 
 /// A published figure and ours.
 struct Claim {

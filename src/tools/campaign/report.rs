@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use super::plan::{PlanStep, SeedPlan};
 use super::{CampaignConfig, CampaignStatus, runner::Campaign, seed_run::SeedOutcome};
 use crate::cluster::{ClusterConfig, Probe};
-use crate::command::render::{self, TextWriter, counted, grouped, timespan};
+use crate::command::numbers::{counted, grouped, timespan};
+use crate::command::render::{self, TextWriter};
+use crate::command::wrap::fold;
 use crate::types::Time;
 
 /// Writes the summary as text.
@@ -114,7 +116,7 @@ pub(super) fn failure(
     for (at, text) in leading.chain([(violation.at, violation.what.clone())]) {
         // Only the first line of a folded step shows the time.
         let mut time = timespan(at);
-        for line in render::fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
+        for line in fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
             page.row(&format!("{:>TIME_WIDTH$}  {line}", std::mem::take(&mut time)));
         }
     }

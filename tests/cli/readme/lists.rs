@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction};
 use kvsim::internals::EVENT_KINDS;
 use kvsim::internals::cli;
 use kvsim::internals::command::grammar::{HelpGroup, SPECS};
-use kvsim::internals::command::render::fold;
+use kvsim::internals::command::wrap::fold;
 use kvsim::internals::protocol::election::ELECTION_BOUND;
 use kvsim::internals::protocol::membership::MembershipOptions;
 use kvsim::internals::types::Time;

@@ -2,7 +2,7 @@
 
 use super::Claim;
 use crate::command::CommandError;
-use crate::command::render::counted;
+use crate::command::numbers::counted;
 use crate::tools::calculators::QueryContext;
 use crate::tools::calculators::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
 use crate::tools::calculators::durability::sets::ReplicaSets;

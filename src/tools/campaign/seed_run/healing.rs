@@ -9,7 +9,7 @@ use super::{EarlyEnd, RunResult, SeedRun, violation};
 use crate::api::recording::RecordedEvent;
 use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
 use crate::cluster::{Cluster, OperationId, Probe};
-use crate::command::render::counted;
+use crate::command::numbers::counted;
 use crate::tools::campaign::plan::{NemesisOp, Outage};
 use crate::types::{Level, Time};
 
