@@ -35,10 +35,10 @@ pub mod wrap;
 
 pub use availability::alternative;
 pub use error::{CommandError, UsageError};
-pub use execute::{Execution, Milestone, ProgressFn, execute, repeat};
+pub use execute::{Execution, execute, repeat};
 pub use files::FileAccess;
 pub use parse::{Command, ParsedCommand, parse};
 pub use query::Query;
-pub use response::Response;
+pub use response::{Milestone, ProgressFn, Response};
 
 pub use crate::types::escape;

@@ -15,8 +15,8 @@ use std::path::Path;
 
 use super::error::{CommandError, lines_are};
 use super::numbers::counted;
-use super::response::{LoadProgress, Response};
-use super::{Milestone, ProgressFn, escape, files};
+use super::response::{LoadProgress, Milestone, ProgressFn, Response};
+use super::{escape, files};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 use crate::types::{Key, Time};

@@ -2,27 +2,13 @@
 
 use super::numbers::{clock, counted};
 use super::parse::FaultCommand;
-use super::response::{KeyResult, LoadProgress, PutResponse};
+use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency};
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     OpReport, RequestOptions, Scanned,
 };
 use crate::types::{Key, Level, Levels, LimitError, Time};
-
-/// A callback that a long command calls now and then. An error from it stops a `load`.
-pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
-
-/// The progress of a long command.
-#[derive(Clone, Copy, Debug)]
-pub enum Milestone {
-    /// A `load` has read this much.
-    Loaded(LoadProgress),
-    /// A `fill` has written the first number of keys out of the second.
-    Filled(u64, u64),
-    /// An `advance` or a `goto` has played the first duration out of the second.
-    Advanced(Time, Time),
-}
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;

@@ -19,9 +19,8 @@ mod writer;
 pub use axis::{PlotLayout, bar_scale};
 pub use explain::{diagram, is_same_loss, participants};
 pub use findings::Column;
-pub use text::TextStyle;
 pub use tips::{Tip, tip};
-pub use writer::TextWriter;
+pub use writer::{TextStyle, TextWriter, with_prefix};
 
 use super::numbers::timespan;
 use crate::types::Time;

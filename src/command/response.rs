@@ -189,3 +189,17 @@ impl Response {
         }
     }
 }
+
+/// A callback that a long command calls now and then. An error from it stops a `load`.
+pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
+
+/// The progress of a long command.
+#[derive(Clone, Copy, Debug)]
+pub enum Milestone {
+    /// A `load` has read this much.
+    Loaded(LoadProgress),
+    /// A `fill` has written the first number of keys out of the second.
+    Filled(u64, u64),
+    /// An `advance` or a `goto` has played the first duration out of the second.
+    Advanced(Time, Time),
+}

@@ -8,7 +8,7 @@ use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::command::numbers::{bytes, clock, grouped};
-use crate::command::render::{TextStyle, TextWriter, json, text, tip};
+use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response};
 
@@ -178,7 +178,7 @@ impl Printer {
 
     /// Prints a sentence behind `note: `.
     pub(super) fn note(&mut self, text: &str) {
-        self.notice(&text::with_prefix("note: ", text));
+        self.notice(&with_prefix("note: ", text));
     }
 
     /// Ignores errors: a closed stream for notes does not end the session.

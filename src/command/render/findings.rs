@@ -5,7 +5,6 @@ use console::{Alignment, pad_str};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::json::merge;
 use super::{TextWriter, plot};
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
@@ -47,7 +46,10 @@ pub(super) fn json(findings: &Findings) -> Value {
     let row = |row: &Vec<Figure>| -> Value {
         row.iter().filter(|cell| !cell.field.is_empty()).map(|cell| (cell.field, cell.value.clone())).collect()
     };
-    let mut object = merge([json!({ "answer": findings.headline }), findings.fields.iter().cloned().collect()]);
+    let mut object = json!({ "answer": findings.headline });
+    for (field, value) in &findings.fields {
+        object[field] = value.clone();
+    }
     for FigureTable { field, .. } in findings.tables.iter().filter(|table| !table.field.is_empty()) {
         let tables = findings.tables.iter().filter(|table| table.field == *field);
         object[field] = tables.flat_map(|table| &table.rows).map(row).collect();

@@ -1,7 +1,9 @@
 //! Text for people. The first line carries the answer; details are dim.
 
+use super::writer::TEXT_WIDTH;
 use super::{
-    TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring, ring_change, show,
+    TextStyle, TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring,
+    ring_change, show,
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
@@ -10,24 +12,6 @@ use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 use crate::types::Time;
-
-/// The properties of the output that text is written for.
-#[derive(Clone, Copy, Debug)]
-pub struct TextStyle {
-    /// True for a terminal. Values are then escaped too, and long lines are folded.
-    pub terminal: bool,
-    /// True if colour may be used.
-    pub color: bool,
-    /// The width in columns; 80 if it is unknown.
-    pub width: usize,
-}
-
-/// The style of a pipe or a file.
-impl Default for TextStyle {
-    fn default() -> TextStyle {
-        TextStyle { terminal: false, color: false, width: TEXT_WIDTH }
-    }
-}
 
 /// Returns the text of a response.
 pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
@@ -384,12 +368,5 @@ fn virtual_time(now: Time) -> String {
     format!("virtual time {}", clock(now))
 }
 
-/// Returns `text` with `prefix` in front, unless it is there already.
-pub(crate) fn with_prefix(prefix: &str, text: &str) -> String {
-    if text.starts_with(prefix) { text.to_owned() } else { format!("{prefix}{text}") }
-}
-
 /// The most undone commands that `back` lists.
 const MAX_UNDONE: usize = 10;
-/// The width of an ordinary terminal, in columns.
-const TEXT_WIDTH: usize = 80;

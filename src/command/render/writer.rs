@@ -1,13 +1,30 @@
-//! [`TextWriter`], which collects the lines of a response.
+//! [`TextWriter`], which collects the lines of a response, and [`TextStyle`], which describes where they go.
 
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, pad_str};
 
-use super::text::with_prefix;
-use super::{TextStyle, TimeBase};
+use super::TimeBase;
 use crate::api::Diagnostic;
 use crate::command::escape;
 use crate::command::wrap::{fold, widest};
+
+/// The properties of the output that text is written for.
+#[derive(Clone, Copy, Debug)]
+pub struct TextStyle {
+    /// True for a terminal. Values are then escaped too, and long lines are folded.
+    pub terminal: bool,
+    /// True if colour may be used.
+    pub color: bool,
+    /// The width in columns; 80 if it is unknown.
+    pub width: usize,
+}
+
+/// The style of a pipe or a file.
+impl Default for TextStyle {
+    fn default() -> TextStyle {
+        TextStyle { terminal: false, color: false, width: TEXT_WIDTH }
+    }
+}
 
 /// A buffer for text output. It escapes all text, and only it adds colour.
 ///
@@ -145,5 +162,12 @@ impl TextWriter {
     }
 }
 
+/// Returns `text` with `prefix` in front, unless it is there already.
+pub fn with_prefix(prefix: &str, text: &str) -> String {
+    if text.starts_with(prefix) { text.to_owned() } else { format!("{prefix}{text}") }
+}
+
+/// The width of an ordinary terminal, in columns.
+pub(super) const TEXT_WIDTH: usize = 80;
 /// The number of columns that a table keeps in the narrowest window.
 const MIN_COLUMNS: usize = 4;

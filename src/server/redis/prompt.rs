@@ -2,7 +2,7 @@
 //!
 //! Clients on the network must not open the server's files, so statements that would are rejected here.
 
-use crate::command::render::text::{self, TextStyle};
+use crate::command::render::{TextStyle, text};
 use crate::command::{CommandError, ParsedCommand, Response, parse, split};
 use crate::server::redis::resp::{MAX_REPLY_BYTES, Resp};
 
