@@ -2,16 +2,14 @@
 
 use std::io;
 
-use super::grammar::{self, Spec};
 use super::numbers::counted;
-use super::split::{MAX_LINE, MAX_WORDS, Word};
-use super::{escape, suggest, topics};
+use super::suggest;
 use crate::api::Error;
 use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
-/// A field `typed` holds the user's input, escaped and usually abbreviated.
+/// A field `typed` holds the user's input, escaped and usually abbreviated. `usage` is the command's syntax.
 #[derive(Clone, Debug)]
 pub enum UsageError {
     /// The browser page, a lesson or an exercise does not allow the command.
@@ -23,19 +21,19 @@ pub enum UsageError {
     /// Neither a command nor a topic has this name.
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
-    MissingArgument { spec: &'static Spec, name: &'static str, commented: bool },
+    MissingArgument { command: &'static str, usage: String, name: &'static str, commented: bool },
     /// There are too many arguments.
-    ExtraArgument { spec: &'static Spec, typed: String },
+    ExtraArgument { command: &'static str, usage: String, typed: String },
     /// An argument, or the value of a flag, is of the wrong kind.
-    BadArgument { spec: &'static Spec, typed: String, expected: &'static str },
+    BadArgument { command: &'static str, usage: String, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
     BadLatency { typed: String, at: usize, expected: &'static str },
     /// A value of a [`Query`](super::Query) is wrong, or conflicts with another.
     BadQuery { command: &'static str, problem: String, hint: String },
     /// The command has no such flag.
-    UnknownFlag { spec: &'static Spec, typed: String, nearest: Option<&'static str> },
+    UnknownFlag { command: &'static str, usage: String, typed: String, nearest: Option<&'static str> },
     /// A flag lacks its value, has a value that it does not take, is repeated, or conflicts with another.
-    BadFlag { spec: &'static Spec, flag: &'static str, problem: &'static str },
+    BadFlag { command: &'static str, usage: String, flag: &'static str, problem: &'static str },
     /// A quote is not closed.
     UnclosedQuote { quote: char },
     /// Text follows a closing quote without a space.
@@ -44,10 +42,10 @@ pub enum UsageError {
     UnknownEscape { typed: String },
     /// A partition with one side names every node.
     NoOtherSide,
-    /// The line is longer than [`MAX_LINE`].
-    LineTooLong,
-    /// A statement has more than [`MAX_WORDS`] words.
-    TooManyWords,
+    /// The line is longer than `max` bytes.
+    LineTooLong { max: usize },
+    /// A statement has more than `max` words.
+    TooManyWords { max: usize },
     /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys.
@@ -68,53 +66,18 @@ impl UsageError {
         if is_valid { Ok(()) } else { Err(UsageError::BadWeight { weight, tokens, vnodes }) }
     }
 
-    /// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.
-    pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
-        let typed = escape::abbreviated(&typed.bytes);
-        if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
-            return UsageError::shell_command(typed, arguments);
-        }
-        if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
-            return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
-        }
-
-        let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
-        let meant = command.map(|command| {
-            // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
-            let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
-            let words = arguments.map(|word| escape::word(&word.bytes));
-            let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
-            if line.len() <= MAX_REPEATED { line } else { command.to_owned() }
-        });
-        UsageError::UnknownCommand { typed, meant }
-    }
-
-    /// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
-    fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
-        let first = if typed == "kvsim" { None } else { Some(typed.clone()) };
-        let words: Vec<_> = first.into_iter().chain(arguments.iter().map(|word| escape::word(&word.bytes))).collect();
-        let mut line = words.join(" ");
-        if line.len() > MAX_REPEATED {
-            line = "..".to_owned();
-        }
-
-        match words.first().and_then(|word| grammar::find(word)) {
-            Some(_) => UsageError::UnknownCommand { typed, meant: Some(line) },
-            None => UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() },
-        }
-    }
-
     /// Returns the name of the command, or what was typed if it is unknown. `None` if the line could not be split.
     pub fn command(&self) -> Option<&str> {
         match self {
             Self::UnknownCommand { typed, .. } | Self::ShellCommand { typed, .. } => Some(typed),
             Self::UnknownTopic { .. } => Some("help"),
-            Self::MissingArgument { spec, .. }
-            | Self::ExtraArgument { spec, .. }
-            | Self::BadArgument { spec, .. }
-            | Self::UnknownFlag { spec, .. }
-            | Self::BadFlag { spec, .. } => Some(spec.name),
-            Self::NotHere { command, .. } | Self::BadQuery { command, .. } => Some(command),
+            Self::MissingArgument { command, .. }
+            | Self::ExtraArgument { command, .. }
+            | Self::BadArgument { command, .. }
+            | Self::UnknownFlag { command, .. }
+            | Self::BadFlag { command, .. }
+            | Self::NotHere { command, .. }
+            | Self::BadQuery { command, .. } => Some(command),
             Self::NotConfirmed => Some("clear"),
             Self::NodeOrKey { .. } => Some("del"),
             Self::BadWeight { .. } => Some("addnode"),
@@ -122,7 +85,10 @@ impl UsageError {
             Self::BadLatency { .. } => Some("latency"),
             Self::NoOtherSide => Some("partition"),
             Self::UnknownEscape { .. } => None,
-            Self::UnclosedQuote { .. } | Self::TextAfterQuote { .. } | Self::LineTooLong | Self::TooManyWords => None,
+            Self::UnclosedQuote { .. }
+            | Self::TextAfterQuote { .. }
+            | Self::LineTooLong { .. }
+            | Self::TooManyWords { .. } => None,
         }
     }
 
@@ -140,26 +106,26 @@ impl UsageError {
             Self::UnknownTopic { typed, nearest } => {
                 error(format!("there is no help for '{typed}'")).hint(did_you_mean(*nearest, other_help(typed)))
             }
-            Self::MissingArgument { spec, name, commented } => error(format!("{} needs {name}", spec.name))
-                .hint(format!("usage: {}{}", spec.usage(), comment_hint(*commented))),
-            Self::ExtraArgument { spec, typed } => error(format!("{} does not take '{typed}'", spec.name))
-                .hint(format!("usage: {} (quote arguments that contain spaces)", spec.usage())),
-            Self::BadArgument { spec, typed, expected } => {
-                error(format!("{}: '{typed}' is not {expected}", spec.name)).hint(format!("usage: {}", spec.usage()))
+            Self::MissingArgument { command, usage, name, commented } => {
+                error(format!("{command} needs {name}")).hint(format!("usage: {usage}{}", comment_hint(*commented)))
+            }
+            Self::ExtraArgument { command, usage, typed } => error(format!("{command} does not take '{typed}'"))
+                .hint(format!("usage: {usage} (quote arguments that contain spaces)")),
+            Self::BadArgument { command, usage, typed, expected } => {
+                error(format!("{command}: '{typed}' is not {expected}")).hint(format!("usage: {usage}"))
             }
             Self::BadLatency { typed, at, expected } => {
                 error(format!("latency: '{typed}' is invalid at character {at}: expected {expected}"))
                     .hint("for example latency uniform:1,3")
             }
             Self::BadQuery { command, problem, hint } => error(format!("{command}: {problem}")).hint(hint),
-            Self::UnknownFlag { spec, typed, nearest } => {
-                error(format!("{} has no flag '{typed}'", spec.name)).hint(format!(
+            Self::UnknownFlag { command, usage, typed, nearest } => error(format!("{command} has no flag '{typed}'"))
+                .hint(format!(
                     "{} (a value that begins with -- goes in quotes, or after --)",
-                    did_you_mean(*nearest, &format!("usage: {}", spec.usage()))
-                ))
-            }
-            Self::BadFlag { spec, flag, problem } => {
-                error(format!("{}: {flag} {problem}", spec.name)).hint(format!("usage: {}", spec.usage()))
+                    did_you_mean(*nearest, &format!("usage: {usage}"))
+                )),
+            Self::BadFlag { command, usage, flag, problem } => {
+                error(format!("{command}: {flag} {problem}")).hint(format!("usage: {usage}"))
             }
             Self::UnclosedQuote { quote } => {
                 error(format!("a {} is not closed: the line was not run", quote_name(*quote)))
@@ -176,9 +142,9 @@ impl UsageError {
             Self::NoOtherSide => {
                 error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
             }
-            Self::LineTooLong => error(format!("a line has at most {MAX_LINE} bytes: the line was not run"))
+            Self::LineTooLong { max } => error(format!("a line has at most {max} bytes: the line was not run"))
                 .hint("use load to read large data from a file"),
-            Self::TooManyWords => error(format!("a command has at most {MAX_WORDS} words: the line was not run"))
+            Self::TooManyWords { max } => error(format!("a command has at most {max} words: the line was not run"))
                 .hint("use load to read many keys from a file"),
             Self::NotConfirmed => error("clear --data deletes every key".to_owned())
                 .unchanged()
@@ -309,12 +275,6 @@ pub(crate) fn lines_are(count: u64) -> String {
         count => format!("the first {count} lines are"),
     }
 }
-
-/// The longest line that a suggestion repeats.
-const MAX_REPEATED: usize = 60;
-
-/// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
-const SUBCOMMANDS: [&str; 4] = ["ui", "guide", "serve", "simulate"];
 
 fn other_help(typed: &str) -> &'static str {
     if typed.to_ascii_uppercase().starts_with("KV-E") {

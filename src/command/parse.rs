@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::grammar::{self, Args, Spec};
 use super::help::HelpSubject;
 use super::split::{Statement, Word};
-use super::{Query, UsageError};
+use super::{Query, UsageError, escape, suggest, topics};
 use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
 use crate::types::{Level, Time};
 
@@ -197,7 +197,7 @@ impl ParsedCommand {
 pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedCommand, UsageError> {
     let name = if words.is_empty() { Word::default() } else { words.remove(0) };
     let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
-    let spec = spec.ok_or_else(|| UsageError::unknown_command(&name, &words))?;
+    let spec = spec.ok_or_else(|| unknown_command(&name, &words))?;
 
     if spec.name == "help" && words.len() > 1 {
         // A topic may have several words: help stale read.
@@ -209,6 +209,48 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
     let command = (spec.build)(&mut args)?;
     Ok(ParsedCommand { spec, command, files: args.files })
 }
+
+/// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.
+fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
+    let typed = escape::abbreviated(&typed.bytes);
+    if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
+        return shell_command(typed, arguments);
+    }
+    if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
+        return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
+    }
+
+    let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
+    let meant = command.map(|command| {
+        // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
+        let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
+        let words = arguments.map(|word| escape::word(&word.bytes));
+        let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
+        if line.len() <= MAX_REPEATED { line } else { command.to_owned() }
+    });
+    UsageError::UnknownCommand { typed, meant }
+}
+
+/// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
+fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
+    let first = if typed == "kvsim" { None } else { Some(typed.clone()) };
+    let words: Vec<_> = first.into_iter().chain(arguments.iter().map(|word| escape::word(&word.bytes))).collect();
+    let mut line = words.join(" ");
+    if line.len() > MAX_REPEATED {
+        line = "..".to_owned();
+    }
+
+    match words.first().and_then(|word| grammar::find(word)) {
+        Some(_) => UsageError::UnknownCommand { typed, meant: Some(line) },
+        None => UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() },
+    }
+}
+
+/// The longest line that a suggestion repeats.
+const MAX_REPEATED: usize = 60;
+
+/// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
+const SUBCOMMANDS: [&str; 4] = ["ui", "guide", "serve", "simulate"];
 
 #[cfg(test)]
 mod tests;

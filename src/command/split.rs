@@ -43,7 +43,7 @@ pub const MAX_LINE: usize = 4 * crate::types::MAX_VALUE_CAP + (64 << 10);
 /// Fails if the line is too long, or any of its statements is malformed. None of them should run then.
 pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     if line.len() > MAX_LINE {
-        return Err(UsageError::LineTooLong);
+        return Err(UsageError::LineTooLong { max: MAX_LINE });
     }
 
     // The line is read twice. Keeping the statements of the first pass would take many times the line's size.
@@ -95,7 +95,7 @@ impl<'a> Statements<'a> {
                 commented = !words.is_empty();
                 self.take_until(|rest| rest.starts_with(b"\n"));
             } else if words.len() == MAX_WORDS {
-                return Err(UsageError::TooManyWords);
+                return Err(UsageError::TooManyWords { max: MAX_WORDS });
             } else {
                 let word = self.word()?;
                 let is_prompt = words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);

@@ -43,7 +43,12 @@ impl Args {
         }
 
         if let Some(missing) = spec.missing(args.arguments.len()) {
-            return Err(UsageError::MissingArgument { spec, name: missing.name, commented });
+            return Err(UsageError::MissingArgument {
+                command: spec.name,
+                usage: spec.usage(),
+                name: missing.name,
+                commented,
+            });
         }
         Ok(args)
     }
@@ -61,7 +66,8 @@ impl Args {
         // These words mean `--consistency`, but are spelled too differently for the edit distance to find it.
         let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
         let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
-        Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::abbreviated(word), nearest })
+        let typed = escape::abbreviated(word);
+        Err(UsageError::UnknownFlag { command: self.spec.name, usage: self.spec.usage(), typed, nearest })
     }
 
     /// Adds a flag. Its value is `inline` (`--ttl=5s`), or else the next word of `rest`.
@@ -158,23 +164,32 @@ impl Args {
     }
 
     pub(super) fn missing(&self, name: &'static str) -> UsageError {
-        UsageError::MissingArgument { spec: self.spec, name, commented: false }
+        UsageError::MissingArgument { command: self.spec.name, usage: self.spec.usage(), name, commented: false }
     }
 
     pub(super) fn extra(&self, word: &[u8]) -> UsageError {
-        UsageError::ExtraArgument { spec: self.spec, typed: escape::abbreviated(word) }
+        UsageError::ExtraArgument {
+            command: self.spec.name,
+            usage: self.spec.usage(),
+            typed: escape::abbreviated(word),
+        }
     }
 
     pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
         let typed = escape::abbreviated(word);
         match kind {
             ArgKind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
-            _ => UsageError::BadArgument { spec: self.spec, typed, expected: kind.name() },
+            _ => UsageError::BadArgument {
+                command: self.spec.name,
+                usage: self.spec.usage(),
+                typed,
+                expected: kind.name(),
+            },
         }
     }
 
     pub(super) fn bad_flag(&self, flag: &'static str, problem: &'static str) -> UsageError {
-        UsageError::BadFlag { spec: self.spec, flag, problem }
+        UsageError::BadFlag { command: self.spec.name, usage: self.spec.usage(), flag, problem }
     }
 }
 

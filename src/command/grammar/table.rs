@@ -425,7 +425,9 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
     match &ids[..] {
         [] => Err(args.missing("ID")),
         [id] if is_addnode => Ok(Command::PlanAddNode { id: id.clone(), weight: args.weight() }),
-        [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument { spec: args.spec, typed: extra.clone() }),
+        [_, extra, ..] if is_addnode => {
+            Err(UsageError::ExtraArgument { command: args.spec.name, usage: args.spec.usage(), typed: extra.clone() })
+        }
         _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
         _ => Ok(Command::PlanRemoveNode { ids }),
     }

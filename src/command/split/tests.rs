@@ -84,11 +84,11 @@ fn bad_quotes_reject_whole_line() {
 #[test]
 fn oversized_lines_are_rejected() {
     let many = "a ".repeat(MAX_WORDS + 1);
-    assert!(matches!(statements(many.as_bytes()), Err(UsageError::TooManyWords)));
+    assert!(matches!(statements(many.as_bytes()), Err(UsageError::TooManyWords { max: MAX_WORDS })));
     let fits = "a ".repeat(MAX_WORDS);
     assert_eq!(statements(fits.as_bytes()).unwrap().next().unwrap().unwrap().words.len(), MAX_WORDS);
     let long = vec![b'a'; 100 << 20];
-    assert!(matches!(statements(&long), Err(UsageError::LineTooLong)));
+    assert!(matches!(statements(&long), Err(UsageError::LineTooLong { max: MAX_LINE })));
     assert_eq!(statements(&vec![b';'; 1 << 20]).unwrap().count(), 0);
 }
 
