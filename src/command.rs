@@ -5,6 +5,9 @@
 //! 3. [`execute()`] runs it on a [`Backend`](crate::api::Backend), and returns a [`Response`], which is data.
 //! 4. [`render`] turns the response into text or JSON.
 //!
+//! No step imports from a later one. Below them all are [`error`], [`units`] (reads numbers), [`numbers`] (writes
+//! them) and [`wrap`] (breaks lines).
+//!
 //! A new command, its help and its output belong here. Terminals and sessions belong in `shell`: nothing here reads a
 //! clock, a terminal or the environment. A line may hold any bytes, and no input causes a panic.
 //!
@@ -23,7 +26,6 @@ pub mod help;
 pub mod latency;
 pub mod numbers;
 pub mod parse;
-mod query;
 pub mod render;
 pub mod response;
 pub mod script_header;
@@ -37,8 +39,8 @@ pub use availability::alternative;
 pub use error::{CommandError, UsageError};
 pub use execute::{Execution, execute, repeat};
 pub use files::FileAccess;
-pub use parse::{Command, ParsedCommand, parse};
-pub use query::Query;
+pub use grammar::{Command, Query};
+pub use parse::{ParsedCommand, parse};
 pub use response::{Milestone, ProgressFn, Response};
 
 pub use crate::types::escape;

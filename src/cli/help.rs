@@ -3,9 +3,10 @@
 use clap::error::ErrorKind;
 
 use super::{command, queries};
-use crate::command::help::{self, HelpSubject};
+use crate::command::grammar::HelpSubject;
+use crate::command::help;
 use crate::command::wrap::fold;
-use crate::command::{UsageError, escape, topics};
+use crate::command::{UsageError, escape};
 use crate::shell;
 
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
@@ -40,7 +41,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     }
 
     let typed = escape::abbreviated(word.as_bytes());
-    let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.diagnostic();
+    let error = UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed }.diagnostic();
     let text = format!("{}\nhint: {}", error.message, error.hint.unwrap_or_default());
     Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }

@@ -1,7 +1,7 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
+use super::grammar::FaultCommand;
 use super::numbers::{clock, counted};
-use super::parse::FaultCommand;
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency};
 use crate::api::{

@@ -3,13 +3,17 @@
 //! To add a command, add a [`Spec`] to the table and a variant to [`Command`].
 
 mod args;
+mod command;
+mod query;
 mod table;
 
 pub(super) use args::Args;
+pub use command::{Command, FaultCommand};
+pub use query::Query;
 pub use table::SPECS;
 
-use super::help::HelpSubject;
-use super::{Command, UsageError, latency, suggest, units};
+use super::topics::{self, TOPICS, Topic};
+use super::{UsageError, suggest, units};
 use crate::api::{HealScope, KillStage};
 use crate::cluster::EVENT_KINDS;
 use crate::types::{Level, Time, named_enum};
@@ -156,11 +160,11 @@ impl ArgKind {
             Self::Path => vec![typed],
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed],
-            Self::Latency => Vec::from_iter(typed.strip_prefix(latency::FILE)),
+            Self::Latency => Vec::from_iter(typed.strip_prefix(FILE_PREFIX)),
             // Either `file:PATH`, or words such as `w=file:PATH`.
             Self::Text => {
                 let values = typed.split_whitespace().filter_map(|word| Some(word.split_once('=')?.1));
-                values.chain([typed]).filter_map(|value| value.strip_prefix(latency::FILE)).collect()
+                values.chain([typed]).filter_map(|value| value.strip_prefix(FILE_PREFIX)).collect()
             }
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
@@ -267,6 +271,39 @@ impl Flag {
     }
 }
 
+/// The subject of `help`.
+#[derive(Clone, Copy, Debug)]
+pub enum HelpSubject {
+    /// The commands that a beginner needs.
+    Basics,
+    /// All commands and terms.
+    Everything,
+    /// One command.
+    Command(&'static Spec),
+    /// A term from the glossary.
+    Topic(&'static Topic),
+}
+
+impl HelpSubject {
+    /// Finds the command or topic with this name, ignoring case.
+    /// Given several words, it falls back to the first known one.
+    pub fn find(name: &str) -> Option<HelpSubject> {
+        if name.eq_ignore_ascii_case("all") {
+            return Some(HelpSubject::Everything);
+        }
+        let find_one =
+            |word: &str| find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic));
+        // Names of several words are listed with dashes.
+        find_one(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find_one))
+    }
+
+    /// Returns the name of the command or topic that is nearest to `typed`.
+    pub fn nearest(typed: &str) -> Option<&'static str> {
+        let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
+        suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
+    }
+}
+
 /// Returns the command with this name or alias, ignoring case.
 pub fn find(name: &str) -> Option<&'static Spec> {
     SPECS.iter().find(|spec| spec.names().any(|known| known.eq_ignore_ascii_case(name)))
@@ -299,6 +336,9 @@ pub fn level_aliases(level: Level) -> Vec<&'static str> {
         Level::All => vec![],
     }
 }
+
+/// The prefix of a value that names a file: `latency file:PATH`.
+pub(super) const FILE_PREFIX: &str = "file:";
 
 #[cfg(test)]
 mod tests;

@@ -1,37 +1,9 @@
 //! The text of `help`, built from the grammar and the topics.
 
 use super::alternative;
-use super::grammar::{self, HelpGroup, SPECS, Spec};
-use super::topics::{self, TOPICS, Topic};
+use super::grammar::{self, HelpGroup, HelpSubject, SPECS, Spec};
+use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
-
-/// The subject of `help`.
-#[derive(Clone, Copy, Debug)]
-pub enum HelpSubject {
-    /// The commands that a beginner needs.
-    Basics,
-    /// All commands and terms.
-    Everything,
-    /// One command.
-    Command(&'static Spec),
-    /// A term from the glossary.
-    Topic(&'static Topic),
-}
-
-impl HelpSubject {
-    /// Finds the command or topic with this name, ignoring case.
-    /// Given several words, it falls back to the first known one.
-    pub fn find(name: &str) -> Option<HelpSubject> {
-        if name.eq_ignore_ascii_case("all") {
-            return Some(HelpSubject::Everything);
-        }
-        let find = |word: &str| {
-            grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
-        };
-        // Names of several words are listed with dashes.
-        find(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find))
-    }
-}
 
 /// The width of help: one column less than an ordinary terminal.
 const WIDTH: usize = 79;

@@ -2,18 +2,16 @@
 
 use std::path::Path;
 
+use super::grammar::FILE_PREFIX;
 use super::{CommandError, UsageError, escape, files};
 use crate::api::latency::Latency;
-
-/// The prefix of a file name.
-pub(super) const FILE: &str = "file:";
 
 /// Parses `const:1`, `file:PATH` and so on.
 ///
 /// # Errors
 /// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
-    let Some(path) = spec.strip_prefix(FILE) else {
+    let Some(path) = spec.strip_prefix(FILE_PREFIX) else {
         return Latency::parse(spec).map_err(|error| {
             let typed = escape::escaped(spec.as_bytes());
             UsageError::BadLatency { typed, at: error.at, expected: error.expected }.into()

@@ -1,6 +1,6 @@
 //! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
-use super::help::HelpSubject;
+use super::grammar::HelpSubject;
 use crate::api::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation, FaultReport,
     HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, NodeReport, PairReport, Placement,

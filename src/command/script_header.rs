@@ -8,6 +8,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use super::files::TRUST_HINT;
+use super::grammar::FILE_PREFIX;
 use super::{FileAccess, escape, latency};
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
@@ -86,7 +87,7 @@ impl ScriptHeader {
                 "--seed" => header.seed = Some(number(value, 0..=u64::MAX).ok_or_else(wrong)?),
                 "--latency" => {
                     // The header is part of the script, so it may read only the files that the script's commands may.
-                    if let Some(path) = value.strip_prefix(latency::FILE) {
+                    if let Some(path) = value.strip_prefix(FILE_PREFIX) {
                         let name = escape::abbreviated(path.as_bytes());
                         let refusal = |rule| format!("`# with:` names {name}, but {rule} ({TRUST_HINT})");
                         access.check_read(Path::new(path)).map_err(refusal)?;

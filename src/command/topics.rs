@@ -2,8 +2,6 @@
 
 use std::sync::LazyLock;
 
-use super::grammar::{SPECS, Spec};
-use super::suggest;
 use crate::guide;
 
 /// A term with a short explanation.
@@ -22,12 +20,6 @@ pub struct Topic {
 /// Returns the topic with this name, ignoring case.
 pub fn find(name: &str) -> Option<&'static Topic> {
     TOPICS.iter().find(|topic| topic.names.iter().any(|known| known.eq_ignore_ascii_case(name)))
-}
-
-/// Returns the name of the command or topic that is nearest to `typed`.
-pub fn nearest(typed: &str) -> Option<&'static str> {
-    let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
-    suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
 }
 
 /// All topics, in the best order for reading. If a command has the same name as a topic, `help` shows both.

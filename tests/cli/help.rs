@@ -3,20 +3,19 @@
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use crate::cli::{kvsim, text};
-use kvsim::internals::command::grammar::SPECS;
+use kvsim::internals::command::grammar::{HelpSubject, SPECS};
 use kvsim::internals::command::split::statements;
 use kvsim::internals::command::{help, parse};
 
 #[test]
 fn overview() {
-    let lists = [help::HelpSubject::Basics, help::HelpSubject::Everything].map(|list| help::text(list, 80).join("\n"));
+    let lists = [HelpSubject::Basics, HelpSubject::Everything].map(|list| help::text(list, 80).join("\n"));
     insta::assert_snapshot!(lists.join("\n\n--------\n\n"));
 }
 
 #[test]
 fn each_command() {
-    let all: Vec<String> =
-        SPECS.iter().map(|spec| help::text(help::HelpSubject::Command(spec), 80).join("\n")).collect();
+    let all: Vec<String> = SPECS.iter().map(|spec| help::text(HelpSubject::Command(spec), 80).join("\n")).collect();
     insta::assert_snapshot!(all.join("\n\n--------\n\n"));
 }
 
@@ -85,7 +84,7 @@ fn errors_of_the_grammar() {
 
 #[test]
 fn help_fits_screen_and_lists_event_kinds() {
-    for first_screen in [help::text(help::HelpSubject::Basics, 80).join("\n"), printed("--help")] {
+    for first_screen in [help::text(HelpSubject::Basics, 80).join("\n"), printed("--help")] {
         assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
         assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
     }

@@ -8,7 +8,7 @@ use kvsim::api::{
     StatusReport, VoterReport, WriteReport,
 };
 use kvsim::internals::command::Response;
-use kvsim::internals::command::help::HelpSubject;
+use kvsim::internals::command::grammar::HelpSubject;
 use kvsim::internals::command::render::{TextStyle, json, text};
 use kvsim::internals::command::response::{KeyResult, LoadProgress, PutResponse};
 use kvsim::internals::protocol::ring_change::RepairStats;

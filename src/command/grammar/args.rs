@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::vec::IntoIter;
 
-use super::{ArgKind, Flag, Spec, level};
+use super::{ArgKind, Command, Flag, HelpSubject, Query, Spec, level};
 use crate::api::RequestOptions;
 use crate::command::split::Word;
-use crate::command::{Command, Query, UsageError, escape, suggest, topics, units};
+use crate::command::{UsageError, escape, suggest, units};
 
 /// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
 ///
@@ -178,7 +178,7 @@ impl Args {
     pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
         let typed = escape::abbreviated(word);
         match kind {
-            ArgKind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
+            ArgKind::Command => UsageError::UnknownTopic { nearest: HelpSubject::nearest(&typed), typed },
             _ => UsageError::BadArgument {
                 command: self.spec.name,
                 usage: self.spec.usage(),

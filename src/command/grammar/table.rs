@@ -1,10 +1,8 @@
 //! The table of all commands. Within a group, `help all` lists them in this order.
 
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
-use super::{ArgKind, Args, Argument, Flag, Spec, level};
+use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, Spec, level};
 use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage};
-use crate::command::help::HelpSubject;
-use crate::command::parse::{Command, FaultCommand};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 

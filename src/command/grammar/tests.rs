@@ -74,14 +74,14 @@ fn every_example_ends_with_its_command() {
 
 #[test]
 fn help_fits_a_small_terminal() {
-    let overview = help::text(help::HelpSubject::Everything, 80);
+    let overview = help::text(HelpSubject::Everything, 80);
     for spec in SPECS {
         assert!(overview.iter().any(|line| line.contains(&spec.short_usage())), "{}", spec.name);
-        assert!(help::text(help::HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80), "{}", spec.name);
-        assert!(help::text(help::HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: "));
+        assert!(help::text(HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80), "{}", spec.name);
+        assert!(help::text(HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: "));
     }
     assert!(overview.iter().all(|line| line.len() < 80));
-    assert!(help::text(help::HelpSubject::Basics, 40).iter().all(|line| line.len() <= 40));
+    assert!(help::text(HelpSubject::Basics, 40).iter().all(|line| line.len() <= 40));
 }
 
 #[test]

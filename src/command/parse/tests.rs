@@ -1,7 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::command::grammar::HelpSubject;
 use crate::command::split::statements;
+use crate::types::Level;
 
 fn parsed(line: &str) -> Result<Command, UsageError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;

@@ -17,8 +17,7 @@ use crate::api::{
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
-use crate::command::grammar::{SPECS, Spec};
-use crate::command::help::HelpSubject;
+use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, Response};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels};

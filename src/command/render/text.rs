@@ -7,6 +7,7 @@ use super::{
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
+use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, percent, precise_clock};
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
@@ -344,7 +345,7 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     }
 }
 
-fn help_text(out: &mut TextWriter, subject: help::HelpSubject) {
+fn help_text(out: &mut TextWriter, subject: HelpSubject) {
     for line in help::text(subject, out.style.width) {
         out.line(&line);
     }

@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::command::grammar::{self, SPECS};
-use crate::command::help::{self, HelpSubject};
+use crate::command::grammar::{self, HelpSubject, SPECS};
+use crate::command::help;
 use crate::command::split::statements;
 use crate::command::{execute, parse};
 

@@ -2,9 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use super::error::UsageError;
-use super::grammar::Spec;
-use super::{escape, units};
+use super::Spec;
+use crate::command::{UsageError, escape, units};
 
 /// A command such as `compare`, with its values as they were typed.
 ///
