@@ -11,7 +11,7 @@ use std::rc::Rc;
 use super::Printer;
 use super::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH, NextChapter};
 use super::save::SessionExport;
-use super::script::{file_error, file_name, unreadable};
+use super::script::{file_name, unreadable};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
 use super::simulated::SimSession;
 use super::undo::is_inspection;
@@ -94,7 +94,8 @@ pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, Comm
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
     let access = FileAccess::of_script(Some(path), is_trusted);
-    demo::read(&text, &name, &access).map_err(|problem| file_error(&name, &problem, "nothing was shown", remedy))
+    demo::read(&text, &name, &access)
+        .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
 }
 
 /// Checks that a number is between 1 and `most`.

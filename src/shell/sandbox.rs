@@ -10,7 +10,7 @@ use super::demo::{self, Chapter};
 use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
 use super::prompt::{self, LineEditor};
 use super::save::{SaveTarget, SessionExport, not_written};
-use super::script::{Script, file_error, file_name};
+use super::script::{Script, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
 use super::simulated::SimSession;
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
@@ -72,7 +72,7 @@ pub fn lesson(
     if !session.skip_to_exercise()? {
         let problem = "it has no exercise with an unmet goal";
         let remedy = "kvsim guide lessons describes the format";
-        return Err(file_error(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
+        return Err(CommandError::file(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
     }
 
     let script = Script::open(answer, options.trusts_scripts)?;
@@ -178,9 +178,12 @@ pub fn benchmark(
     ran.map(|_| Response::Benchmarked { ops }).map_err(|error| match error {
         BenchError::Store(error) => error.into(),
         BenchError::Output(error) => error.into(),
-        BenchError::Scratch { directory, source } => {
-            file_error(&directory, &source.to_string(), "nothing was measured", "set TMPDIR to another directory")
-        }
+        BenchError::Scratch { directory, source } => CommandError::file(
+            &directory,
+            &source.to_string(),
+            "nothing was measured",
+            "set TMPDIR to another directory",
+        ),
     })
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::prompt;
-use super::script::{file_error, file_name};
+use super::script::file_name;
 use crate::api::recording::{RecordedEvent, Recording};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
@@ -161,7 +161,7 @@ fn extension(path: &Path) -> String {
 }
 
 pub fn not_written(path: &Path, problem: &str, remedy: &'static str) -> CommandError {
-    file_error(&file_name(path), problem, "no file was written", remedy)
+    CommandError::file(&file_name(path), problem, "no file was written", remedy)
 }
 
 const REMOVE_IT: &str = "choose another name, or remove it";

@@ -122,15 +122,10 @@ pub fn file_name(path: &Path) -> String {
     escape::abbreviated(path.as_os_str().as_encoded_bytes())
 }
 
-/// Returns E402 for the file `name`. `changed` says what has happened so far.
-pub fn file_error(name: &str, problem: &str, changed: &str, remedy: &'static str) -> CommandError {
-    CommandError::File { path: name.to_owned(), problem: problem.to_owned(), changed: changed.to_owned(), remedy }
-}
-
 /// Returns E402 for a script that cannot be read after `done` lines.
 pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
     let changed = if done == 0 { "nothing was run" } else { &format!("{} run", lines_are(done)) };
-    file_error(name, &error.to_string(), changed, "check the name and the permissions")
+    CommandError::file(name, &error.to_string(), changed, "check the name and the permissions")
 }
 
 /// Returns the lines of `reader`. A line that is too long is cut one byte after the limit, so the parser refuses it.

@@ -7,7 +7,7 @@ use super::complete::KnownNames;
 use super::lesson::{self, OpenLesson};
 use super::prompt::LineEditor;
 use super::save::{self, SaveTarget};
-use super::script::{Script, file_error};
+use super::script::Script;
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, live, open, sandbox};
 use crate::api::Backend;
@@ -443,7 +443,7 @@ impl Session {
         if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
             let problem =
                 format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
-            return Err(file_error(name, &problem, "it was not run", "remove this source command"));
+            return Err(CommandError::file(name, &problem, "it was not run", "remove this source command"));
         }
         if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
