@@ -14,6 +14,7 @@
 
 mod complete;
 pub mod demo;
+mod editor;
 mod interrupt;
 mod lesson;
 mod live;

@@ -1,4 +1,4 @@
-//! The prompt: a line editor with history, completion and hints, on a terminal.
+//! The prompt: reads lines from the [editor](super::editor), and runs them in a session.
 //!
 //! Enter inside quotes continues on another line. A paste of several lines arrives as one text and runs line by line.
 //! From a pasted session only the commands are run. Lines that are typed ahead run one after the other. Ctrl-C clears
@@ -7,67 +7,35 @@
 //! Ctrl-C while a command runs also discards all input behind it: the rest of a paste, what the editor has read ahead,
 //! and what is still in the terminal's buffer.
 
-use std::borrow::Cow;
-use std::io::IsTerminal;
-use std::path::PathBuf;
-use std::{fs, io, mem};
+use std::io::{self, IsTerminal};
 
-use anstyle::Style;
-use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;
-use rustyline::highlight::Highlighter;
-use rustyline::hint::{Hint, Hinter};
-use rustyline::history::{FileHistory, History};
-use rustyline::validate::{ValidationContext, ValidationResult, Validator};
-use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
-use super::complete::{self, KnownNames};
-use super::demo::NextChapter;
+use super::editor::{LineEditor, PROMPT, typed_in};
 use super::session::{Flow, LineOrigin, Session};
-use super::{CtrlC, ShellError, is_on_terminal};
-use crate::command::grammar::ArgKind;
-use crate::command::split;
+use super::{CtrlC, ShellError};
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
 
-const PROMPT: &str = "kvsim> ";
-/// The hint on every further line of a quote.
-const OPEN_QUOTE: &str = "  (a quote is open: close it, or press Ctrl-C to cancel)";
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
-/// The question between two chapters of the demo.
-const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
-/// The number of lines of history that are kept.
-const HISTORY_LINES: usize = 1_000;
 
 /// Runs lines until `exit`, Ctrl-D or the end of the terminal.
 pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
     session.set_interrupt(CtrlC::listen(None));
-    let has_color = session.output.style().color;
-    let config = Config::builder()
-        .max_history_size(HISTORY_LINES)?
-        .history_ignore_space(true)
-        .completion_type(CompletionType::List)
-        .color_mode(if has_color { ColorMode::Enabled } else { ColorMode::Disabled })
-        .build();
-    let mut editor = Editor::with_config(config.clone())?;
+    let mut editor = LineEditor::for_prompt(session.output.style().color, session.interrupt.clone())?;
     let mut paste = Paste::default();
-    let history = history_file();
-    if let Some(path) = &history {
-        // The prompt works without its history too.
-        let _ = editor.load_history(path);
-    }
 
     loop {
         let waiting = MonotonicClock::start();
-        editor.set_helper(Some(Helper { names: session.names(), files: FilenameCompleter::new(), has_color }));
-        let line = match editor.readline(if session.lesson.is_some() { "lesson> " } else { PROMPT }) {
+        let prompt = if session.lesson.is_some() { "lesson> " } else { PROMPT };
+        let line = match editor.read_command(prompt, session.names()) {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(Flow::Exit),
             Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 session.output.note(NOT_UTF8);
                 // The rest of the line must not run as a command of its own.
-                editor = Editor::with_history(config.clone(), mem::take(editor.history_mut()))?;
+                editor.discard_input()?;
                 continue;
             }
             line => line?,
@@ -76,45 +44,22 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
         if io::stdin().is_terminal() && paste.is_output(&line, waiting.now()) {
             continue;
         }
-        if editor.add_history_entry(line.as_str())?
-            && let Some(path) = &history
-        {
-            // Each line is saved before it runs, since the program may be ended during the command.
-            let _ = editor.append_history(path);
-        }
+        // Each line is saved before it runs, since the program may be ended during the command.
+        editor.add_to_history(&line)?;
 
         // The session borrows the editor for its questions.
-        session.editor = Some(LineEditor { editor, interrupt: session.interrupt.clone() });
+        session.editor = Some(editor);
         let flow = session.run_typed(typed_in(&line).as_bytes(), LineOrigin::User)?;
         let Some(returned) = session.editor.take() else { return Ok(Flow::Exit) };
-        editor = returned.editor;
+        editor = returned;
         if flow == Flow::Exit {
             return Ok(Flow::Exit);
         }
 
         if session.interrupt.is_set() {
-            // A new editor drops what the old one has read ahead.
-            editor = Editor::with_history(config.clone(), mem::take(editor.history_mut()))?;
+            editor.discard_input()?;
         }
     }
-}
-
-/// Returns the commands in a pasted text. In a piece of a session, these are the lines behind a prompt.
-fn typed_in(text: &str) -> Cow<'_, str> {
-    let mut typed: Vec<String> = Vec::new();
-    let mut offset = 0;
-    for line in text.split('\n') {
-        let before = text.get(..offset).unwrap_or_default();
-        offset += line.len() + 1;
-        match (typed.last_mut(), line.trim_start().strip_prefix(PROMPT)) {
-            (Some(last), _) if split::is_open(last.as_bytes()) => last.extend(["\n", line]),
-            // A prompt inside quotes is part of a value.
-            (None, Some(_)) if split::is_open(before.as_bytes()) => break,
-            (_, Some(command)) => typed.push(command.to_owned()),
-            (_, None) => {}
-        }
-    }
-    if typed.is_empty() { text.into() } else { typed.join("\n").into() }
 }
 
 /// Finds the output in a pasted session on a terminal that does not mark pastes, so that the lines arrive one by one.
@@ -138,146 +83,6 @@ impl Paste {
 
 /// The pause that ends a paste. Nobody types a line this fast.
 const PASTE_GAP: Time = Time(100_000);
-
-/// A line editor through which commands ask the user.
-pub struct LineEditor {
-    editor: Editor<Helper, FileHistory>,
-    interrupt: CtrlC,
-}
-
-impl LineEditor {
-    /// Returns an editor for questions outside the prompt, if there is a terminal.
-    pub fn for_questions() -> Option<LineEditor> {
-        if !is_on_terminal() {
-            return None;
-        }
-        Some(LineEditor { editor: Editor::new().ok()?, interrupt: CtrlC::default() })
-    }
-
-    /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the running command.
-    fn ask(&mut self, question: &str) -> Option<String> {
-        // An answer is no command: it has no completion and no history.
-        self.editor.set_helper(None);
-        let answer = self.editor.readline(question);
-        // The editor reads Ctrl-C as a key, so no signal sets the flag.
-        if let Err(ReadlineError::Interrupted) = answer {
-            self.interrupt.set(true);
-        }
-        Some(answer.ok()?.trim().to_ascii_lowercase())
-    }
-
-    /// Asks a question, and returns true for yes.
-    pub fn confirm(&mut self, question: &str) -> bool {
-        matches!(self.ask(question).as_deref(), Some("y" | "yes"))
-    }
-
-    /// Returns the last `limit` lines that were typed, numbered, oldest first.
-    pub fn history(&self, limit: usize) -> Vec<(usize, String)> {
-        let history = self.editor.history();
-        (1..).zip(history.iter().cloned()).skip(history.len().saturating_sub(limit)).collect()
-    }
-}
-
-/// Asks a question outside the prompt. Without a terminal the answer is no.
-pub fn confirm(question: &str) -> bool {
-    LineEditor::for_questions().is_some_and(|mut editor| editor.confirm(question))
-}
-
-/// Asks which chapter of the demo comes next. Without an editor the demo runs through.
-pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
-    let Some(editor) = editor else { return NextChapter::Forward };
-    match editor.ask(MORE).as_deref().unwrap_or("q") {
-        answer if answer.starts_with('q') => NextChapter::End,
-        answer if answer.starts_with('b') => NextChapter::Back,
-        "" | "n" | "next" => NextChapter::Forward,
-        answer => answer.parse().map_or(NextChapter::List, NextChapter::Chapter),
-    }
-}
-
-/// Creates `$XDG_STATE_HOME/kvsim/history`, readable by its owner only. Returns `None` if that fails.
-fn history_file() -> Option<PathBuf> {
-    let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state_home = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    let directory = state_home.join("kvsim");
-    fs::create_dir_all(&directory).ok()?;
-
-    let path = directory.join("history");
-    let mut options = fs::OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.append(true).create(true).open(&path).ok()?;
-    // The mode above applies only to a new file.
-    #[cfg(unix)]
-    fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).ok()?;
-    Some(path)
-}
-
-/// The editor's source of completions and hints.
-struct Helper {
-    names: KnownNames,
-    files: FilenameCompleter,
-    /// Hints need colour, or they would look like typed text.
-    has_color: bool,
-}
-
-/// Goes on reading while a quote is open. In a pipe, that would silently swallow the remaining lines.
-impl Validator for Helper {
-    fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let open = io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());
-        Ok(if open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
-    }
-}
-
-impl Completer for Helper {
-    type Candidate = Pair;
-
-    fn complete(&self, line: &str, cursor: usize, context: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let word = complete::word_at_end(line.get(..cursor).unwrap_or_default());
-        if matches!(word.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
-            return self.files.complete(line, cursor, context);
-        }
-
-        let pair = |word: String| Pair { replacement: format!("{word} "), display: word };
-        Ok((word.start, word.candidates(&self.names).into_iter().map(pair).collect()))
-    }
-}
-
-/// A hint that is only shown. Unlike a `String`, the right arrow key does not insert it.
-struct ArgHint(String);
-
-impl Hint for ArgHint {
-    fn display(&self) -> &str {
-        &self.0
-    }
-
-    fn completion(&self) -> Option<&str> {
-        None
-    }
-}
-
-impl Hinter for Helper {
-    type Hint = ArgHint;
-
-    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<ArgHint> {
-        if cursor < line.len() || !self.has_color {
-            return None;
-        }
-        // Enter was pressed inside quotes: without a hint the prompt would seem to hang.
-        if line.contains('\n') && split::is_open(line.as_bytes()) {
-            return Some(ArgHint(OPEN_QUOTE.to_owned()));
-        }
-        complete::word_at_end(line).hint().map(ArgHint)
-    }
-}
-
-impl Highlighter for Helper {
-    fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
-        let dim = Style::new().dimmed();
-        format!("{dim}{hint}{dim:#}").into()
-    }
-}
-
-impl rustyline::Helper for Helper {}
 
 #[cfg(test)]
 mod tests;

@@ -3,13 +3,13 @@
 use std::io::ErrorKind;
 
 use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, prompt};
+use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, editor};
 use crate::command::{CommandError, Query, Response};
 use crate::tools::calculators;
 
 /// Answers a query from the command line, without a session.
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
-    let target = SaveTarget::of_query(query, "kvsim", None, prompt::confirm)?;
+    let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
     let mut output = Printer::standard(format, false);
     let interrupt = CtrlC::listen(None);
 

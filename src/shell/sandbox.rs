@@ -7,8 +7,8 @@ use std::time::Duration;
 use std::{io, mem};
 
 use super::demo::{self, Chapter};
+use super::editor::{LineEditor, next_chapter};
 use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
-use super::prompt::{self, LineEditor};
 use super::save::{SaveTarget, SessionExport, not_written};
 use super::script::{Script, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
@@ -40,7 +40,7 @@ pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Resu
     session.set_interrupt(CtrlC::listen(None));
     // One editor serves all questions, since it may have read the next answer already.
     let mut editor = if pauses { LineEditor::for_questions() } else { None };
-    match session.play_demo(&chapters.into(), only, options.config.seed, || prompt::next_chapter(editor.as_mut())) {
+    match session.play_demo(&chapters.into(), only, options.config.seed, || next_chapter(editor.as_mut())) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
         Err(CommandError::Output(error)) => Err(ShellError::Demo(error)),
@@ -138,7 +138,7 @@ pub fn demo_command(
     let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;
     let mut session = Session::new(Subject::Simulated(empty), mem::replace(output, Printer::silent()));
     session.set_interrupt(interrupt.clone());
-    let next = || prompt::next_chapter(editor.as_deref_mut());
+    let next = || next_chapter(editor.as_deref_mut());
     let played = session.play_demo(&chapters.into(), only, cluster.config().seed, next);
     // The printer goes back to the caller after an error too.
     *output = session.output;

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::prompt;
+use super::editor;
 use super::script::file_name;
 use crate::api::recording::{RecordedEvent, Recording};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
@@ -54,7 +54,7 @@ impl SaveTarget {
     /// Checks the program's `--save`, before the run. Asks on a terminal if the file exists.
     pub fn of_flag(path: &Path, data_dir: Option<&Path>) -> Result<SaveTarget, CommandError> {
         check_outside(path, data_dir)?;
-        SaveTarget::new(path, REMOVE_IT, prompt::confirm)
+        SaveTarget::new(path, REMOVE_IT, editor::confirm)
     }
 
     /// Checks the `--save` of a query that was typed after `prompt`, if it has one.

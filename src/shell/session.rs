@@ -4,8 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::complete::KnownNames;
+use super::editor::LineEditor;
 use super::lesson::{self, OpenLesson};
-use super::prompt::LineEditor;
 use super::save::{self, SaveTarget};
 use super::script::Script;
 use super::simulated::SimSession;
