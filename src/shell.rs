@@ -12,11 +12,11 @@
 //! Tests: `tests/cli/scripts.rs` (the golden scripts in `tests/cli/scripts`), the other `tests/cli`,
 //! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
+mod benchmark;
 mod complete;
 pub mod demo;
 mod editor;
 mod interrupt;
-mod lesson;
 mod live;
 mod open;
 mod output;
@@ -211,6 +211,11 @@ fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: b
         Err(CommandError::Output(error)) => Err(error.into()),
         ran => Ok(ran?),
     }
+}
+
+/// Checks that a number is between 1 and `most`.
+fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(), Error> {
+    if (1..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least: 1, most }) }
 }
 
 /// Returns true if standard input and output are a terminal, so that the user can be asked.

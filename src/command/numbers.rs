@@ -19,6 +19,11 @@ pub fn counted(number: u64, noun: &str) -> String {
     }
 }
 
+/// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.
+pub fn plural(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// Formats a ratio as `23.9 %`. A ratio that is not finite gives `0.0 %`.
 pub fn percent(ratio: f64) -> String {
     format!("{:.1} %", if ratio.is_finite() { ratio * 100.0 } else { 0.0 })

@@ -10,9 +10,14 @@
 mod chapters;
 mod goal;
 
+use std::path::Path;
+
 pub use self::chapters::{Chapter, ChapterStep, Exercise, first_on_cluster, is_lesson, lessons, read, tour, verdict};
 pub use self::goal::{Baseline, ExerciseGoal};
-use crate::command::CommandError;
+use super::check_range;
+use super::script::{file_name, unreadable};
+use crate::api::Error;
+use crate::command::{CommandError, FileAccess, Response, files};
 
 /// The user's choice after a chapter of the demo.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +34,40 @@ pub enum NextChapter {
     End,
 }
 
+/// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
+pub fn find_lesson(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok((read_chapters(Path::new(name), is_trusted)?, None));
+    }
+
+    let lessons = lessons();
+    // Digits fail to parse only if the number is too large, and the range check reports that.
+    let number = name.parse().unwrap_or(usize::MAX);
+    check_range("the number of a lesson", number, lessons.len())?;
+    Ok((lessons, Some(number - 1)))
+}
+
+/// Reads the chapters of a file.
+pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
+    let name = file_name(path);
+    let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
+    let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
+    let access = FileAccess::of_script(Some(path), is_trusted);
+    read(&text, &name, &access).map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
+}
+
+/// Returns the list of the built-in lessons.
+pub fn list_lessons() -> Response {
+    let mut lines: Vec<String> = titles(&lessons()).collect();
+    lines.push("type lesson 1 to start the first".to_owned());
+    Response::Demonstrated(lines)
+}
+
+/// Checks the number of the one chapter that is to be shown, if there is one.
+pub fn check_chapter(only: Option<usize>, chapters: &[Chapter]) -> Result<(), Error> {
+    check_range("the number of a chapter", only.unwrap_or(1), chapters.len())
+}
+
 /// Returns the numbered titles of the chapters, one a line.
 pub fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
     (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
@@ -41,3 +80,5 @@ pub fn stopped(command: &'static str) -> CommandError {
 
 /// The most columns that a chapter uses.
 pub const MAX_WIDTH: usize = 80;
+/// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
+pub const LESSON_SEED: u64 = 1;

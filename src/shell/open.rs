@@ -10,7 +10,7 @@ use crate::api::error::first_names;
 use crate::api::{Error, OpenReport};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::escape;
-use crate::command::numbers::counted;
+use crate::command::numbers::{counted, plural};
 use crate::command::script_header::DEFAULT_NODES;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;
@@ -125,11 +125,6 @@ fn suggestions(nodes: &[String]) -> String {
 }
 
 const MAX_NAMED_NODES: usize = 8;
-
-/// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.
-pub fn plural(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
 
 #[cfg(test)]
 mod tests;

@@ -1,24 +1,18 @@
-//! Runs on clusters of their own, which never touch the user's data: the demo, `kvsim lesson`, the prompt's
-//! `benchmark`, and `--save` of a campaign's seed.
+//! Subcommands that run on clusters of their own, and never touch the user's data: `kvsim demo`, `kvsim lesson`, and
+//! `--save` of a campaign's seed.
 
+use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
-use std::{io, mem};
 
-use super::demo::{self, Chapter};
+use super::demo::{self, Chapter, LESSON_SEED, read_chapters};
 use super::editor::{LineEditor, next_chapter};
-use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
 use super::save::{SaveTarget, SessionExport, not_written};
 use super::script::{Script, file_name};
-use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
-use super::simulated::SimSession;
+use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
-use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
 use crate::page::svg;
-use crate::tools::benchmark::{self, BenchError};
 use crate::tools::campaign::{self, CampaignConfig};
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
@@ -30,7 +24,7 @@ pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Resu
     } else {
         demo::tour()
     };
-    check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
+    demo::check_chapter(only, &chapters)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
@@ -54,8 +48,8 @@ pub fn lesson(
     answer: Option<&Path>,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ShellError> {
-    let Some(name) = name else { return print("lesson", &lesson::list(), options) };
-    let (chapters, index) = lesson::find(name, options.trusts_scripts)?;
+    let Some(name) = name else { return print("lesson", &demo::list_lessons(), options) };
+    let (chapters, index) = demo::find_lesson(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);
     }
@@ -121,94 +115,3 @@ fn print(command: &str, response: &Response, options: &SessionOptions) -> Result
     Printer::standard(options.format, false).answer(command, response)?;
     Ok(SessionStatus::of(response.ok()))
 }
-
-/// Runs the prompt's `demo [N]` with the session's seed. It prints its lines itself, as a lesson does.
-pub fn demo_command(
-    chapter: Option<u64>,
-    cluster: &Cluster,
-    output: &mut Printer,
-    interrupt: &CtrlC,
-    mut editor: Option<&mut LineEditor>,
-) -> Result<Response, CommandError> {
-    let chapters = demo::tour();
-    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-    check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
-
-    // Each chapter brings a cluster, so the demo's session needs no nodes of its own.
-    let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;
-    let mut session = Session::new(Subject::Simulated(empty), mem::replace(output, Printer::silent()));
-    session.set_interrupt(interrupt.clone());
-    let next = || next_chapter(editor.as_deref_mut());
-    let played = session.play_demo(&chapters.into(), only, cluster.config().seed, next);
-    // The printer goes back to the caller after an error too.
-    *output = session.output;
-    played.map(|()| Response::Demonstrated(Vec::new()))
-}
-
-/// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
-///
-/// The figures go among the answers only at a prompt in text: a script's answers must be the same every time.
-pub fn benchmark(
-    ops: Option<u64>,
-    cluster: &Cluster,
-    output: &mut Printer,
-    interrupt: &CtrlC,
-    is_prompt: bool,
-) -> Result<Response, CommandError> {
-    if let Some(ops) = ops {
-        check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
-    }
-
-    output.end_progress();
-    let settings = benchmark_settings(ops, cluster, output.format);
-    let mut notes = Vec::new();
-    let (style, out) = if is_prompt && output.format == OutputFormat::Text {
-        (output.style(), &mut output.answers)
-    } else {
-        (TextStyle::default(), &mut output.notes)
-    };
-    let ran = benchmark::run(&settings, style, &interrupt.flag(), out, &mut notes);
-    if interrupt.is_set() {
-        return Err(demo::stopped("benchmark"));
-    }
-
-    for line in String::from_utf8_lossy(&notes).lines() {
-        output.note(line);
-    }
-    ran.map(|_| Response::Benchmarked { ops }).map_err(|error| match error {
-        BenchError::Store(error) => error.into(),
-        BenchError::Output(error) => error.into(),
-        BenchError::Scratch { directory, source } => CommandError::file(
-            &directory,
-            &source.to_string(),
-            "nothing was measured",
-            "set TMPDIR to another directory",
-        ),
-    })
-}
-
-/// Returns the settings of a short benchmark, as close to `cluster` as possible.
-fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> benchmark::Settings {
-    let flags =
-        benchmark::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
-    let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
-
-    let ClusterConfig { replicas: copies, vnodes, sync, levels, seed, .. } = *cluster.config();
-    let members = cluster.members().len();
-    let nodes = if (1..=MAX_NODES).contains(&members) { members } else { usual.nodes };
-    let format = if format == OutputFormat::Json { benchmark::Format::Json } else { benchmark::Format::Text };
-    let settings = benchmark::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
-
-    // A level that so few nodes cannot reach would measure nothing.
-    if settings.validate().is_ok() { settings } else { benchmark::Settings { level: Default::default(), ..settings } }
-}
-
-const CHAPTER_NUMBER: &str = "the number of a chapter";
-/// The keys of the prompt's benchmark. Even a debug build loads them in a moment.
-const KEYS: u32 = 1_000;
-/// The embedded store adds its nodes one by one. With more than these, that would take longer than the benchmark.
-const MAX_NODES: usize = 10;
-/// The four workloads of the prompt's benchmark take two seconds together.
-const WORKLOAD_DURATION: Duration = Duration::from_millis(500);
-/// The same limit as for `kvsim benchmark --ops`.
-const MAX_OPS: usize = 1_000_000_000;

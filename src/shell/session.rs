@@ -1,17 +1,19 @@
 //! A session: runs lines one after the other on a cluster, and prints the answers.
 
+mod lesson;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
+use self::lesson::OpenLesson;
 use super::complete::KnownNames;
 use super::editor::LineEditor;
-use super::lesson::{self, OpenLesson};
 use super::save::{self, SaveTarget};
 use super::script::Script;
 use super::simulated::SimSession;
-use super::{CtrlC, Printer, SessionStatus, ShellError, live, open, sandbox};
+use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, live};
 use crate::api::Backend;
-use crate::command::numbers::timespan;
+use crate::command::numbers::{plural, timespan};
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
@@ -148,7 +150,7 @@ impl Session {
         self.leave_lesson();
         let closed = if let Subject::Simulated(simulated) = self.subject { simulated.cluster.close() } else { Ok(0) };
         if let (Ok(logs), Some(directory)) = (&closed, &self.data_dir) {
-            self.output.notice(&format!("{} synced in {}", open::plural(*logs, "log"), escape::path(directory)));
+            self.output.notice(&format!("{} synced in {}", plural(*logs, "log"), escape::path(directory)));
         }
 
         // A reader that goes away, such as `head`, ends the session quietly.
@@ -417,9 +419,9 @@ impl Session {
         let cluster = &simulated.cluster;
         let is_prompt = editor.is_some();
         Ok(Some(match parsed.command {
-            Command::Lesson { .. } => lesson::list(),
-            Command::Demo { chapter } => sandbox::demo_command(chapter, cluster, output, interrupt, editor)?,
-            Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
+            Command::Lesson { .. } => demo::list_lessons(),
+            Command::Demo { chapter } => lesson::demo_command(chapter, cluster, output, interrupt, editor)?,
+            Command::Benchmark { ops } => benchmark::run(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
                 let findings = calculators::answer(&query, Some(cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);

@@ -6,8 +6,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use super::complete::{self, KnownNames};
-use super::demo;
-use super::lesson::{LESSON_SEED, read_chapters};
+use super::demo::{self, LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
 use crate::command::files;

@@ -5,21 +5,20 @@
 //! the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits within a chapter.
 
 use std::mem;
-use std::path::Path;
 use std::rc::Rc;
 
-use super::Printer;
-use super::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH, NextChapter};
-use super::save::SessionExport;
-use super::script::{file_name, unreadable};
-use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
-use super::simulated::SimSession;
-use super::undo::is_inspection;
+use super::{Flow, LineContext, LineOrigin, Session, Subject};
 use crate::api::Error;
 use crate::api::recording::QuizQuestion;
-use crate::cluster::Backing;
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::wrap::fold;
-use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, files};
+use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
+use crate::shell::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter};
+use crate::shell::editor::{LineEditor, next_chapter};
+use crate::shell::save::SessionExport;
+use crate::shell::simulated::SimSession;
+use crate::shell::undo::is_inspection;
+use crate::shell::{CtrlC, Printer};
 
 /// A lesson that is being played.
 pub struct OpenLesson {
@@ -36,7 +35,7 @@ pub struct OpenLesson {
 
 /// A line that is meant for the lesson and not for its cluster.
 #[derive(Clone, Copy)]
-pub enum LessonInput {
+pub(super) enum LessonInput {
     Choice(usize),
     Hint,
     Solution,
@@ -76,44 +75,10 @@ impl OpenLesson {
     }
 }
 
-/// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
-pub fn find(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
-    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Ok((read_chapters(Path::new(name), is_trusted)?, None));
-    }
-
-    let lessons = demo::lessons();
-    // Digits fail to parse only if the number is too large, and the range check reports that.
-    let number = name.parse().unwrap_or(usize::MAX);
-    check_range("the number of a lesson", number, lessons.len())?;
-    Ok((lessons, Some(number - 1)))
-}
-
-pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
-    let name = file_name(path);
-    let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
-    let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
-    let access = FileAccess::of_script(Some(path), is_trusted);
-    demo::read(&text, &name, &access)
-        .map_err(|problem| CommandError::file(&name, &problem, "nothing was shown", remedy))
-}
-
-/// Checks that a number is between 1 and `most`.
-pub fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(), Error> {
-    if (1..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least: 1, most }) }
-}
-
-/// Returns the list of the built-in lessons.
-pub fn list() -> Response {
-    let mut lines: Vec<String> = demo::titles(&demo::lessons()).collect();
-    lines.push("type lesson 1 to start the first".to_owned());
-    Response::Demonstrated(lines)
-}
-
 impl Session {
     /// Runs `lesson N` or `lesson FILE`.
-    pub fn start_lesson(&mut self, name: &str) -> Result<(), CommandError> {
-        let (chapters, first) = find(name, self.trusts_scripts)?;
+    pub(super) fn start_lesson(&mut self, name: &str) -> Result<(), CommandError> {
+        let (chapters, first) = demo::find_lesson(name, self.trusts_scripts)?;
         self.open_lesson(chapters.into(), first.unwrap_or(0), LESSON_SEED)
     }
 
@@ -209,7 +174,7 @@ impl Session {
         Ok(())
     }
 
-    pub fn leave_lesson(&mut self) {
+    pub(super) fn leave_lesson(&mut self) {
         if let Some(OpenLesson { mut own_cluster, .. }) = self.lesson.take() {
             // The session may have got another flag while this cluster was set aside.
             own_cluster.set_interrupt(&self.interrupt);
@@ -285,7 +250,7 @@ impl Session {
     }
 
     /// Returns the meaning of a line for the open lesson. A choice is given by its letter or its text.
-    pub fn lesson_input(&self, text: &str) -> Option<LessonInput> {
+    pub(super) fn lesson_input(&self, text: &str) -> Option<LessonInput> {
         let step = self.lesson.as_ref()?.step();
         Some(match text.to_ascii_lowercase().as_bytes() {
             [letter @ b'a'..=b'z'] | [letter @ b'a'..=b'z', b')'] => LessonInput::Choice(usize::from(letter - b'a')),
@@ -309,7 +274,7 @@ impl Session {
         })
     }
 
-    pub fn on_lesson_input(&mut self, input: LessonInput) -> Result<(), CommandError> {
+    pub(super) fn on_lesson_input(&mut self, input: LessonInput) -> Result<(), CommandError> {
         use LessonInput::{Again, Choice, Hint, Leave, Next, Solution};
         let Some(lesson) = &self.lesson else { return Ok(()) };
         let chapters = Rc::clone(&lesson.chapters);
@@ -353,7 +318,7 @@ impl Session {
     }
 
     /// Lists the commands of the open lesson, below the answer to `help`.
-    pub fn add_lesson_help(&mut self) -> Result<(), CommandError> {
+    pub(super) fn add_lesson_help(&mut self) -> Result<(), CommandError> {
         if self.lesson.is_some() { self.say(LESSON_COMMANDS) } else { Ok(()) }
     }
 
@@ -395,7 +360,10 @@ impl Session {
     }
 
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are always allowed.
-    pub fn check_exercise_allows(&self, ParsedCommand { spec, command, .. }: &ParsedCommand) -> Result<(), UsageError> {
+    pub(super) fn check_exercise_allows(
+        &self,
+        ParsedCommand { spec, command, .. }: &ParsedCommand,
+    ) -> Result<(), UsageError> {
         let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
         // `explain` really runs the request, so it counts as that command.
         let name = match command {
@@ -512,8 +480,29 @@ impl Session {
     }
 }
 
+/// Runs the prompt's `demo [N]` with the session's seed. It prints its lines itself, as a lesson does.
+pub(super) fn demo_command(
+    chapter: Option<u64>,
+    cluster: &Cluster,
+    output: &mut Printer,
+    interrupt: &CtrlC,
+    mut editor: Option<&mut LineEditor>,
+) -> Result<Response, CommandError> {
+    let chapters = demo::tour();
+    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
+    demo::check_chapter(only, &chapters)?;
+
+    // Each chapter brings a cluster, so the demo's session needs no nodes of its own.
+    let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;
+    let mut session = Session::new(Subject::Simulated(empty), mem::replace(output, Printer::silent()));
+    session.set_interrupt(interrupt.clone());
+    let next = || next_chapter(editor.as_deref_mut());
+    let played = session.play_demo(&chapters.into(), only, cluster.config().seed, next);
+    // The printer goes back to the caller after an error too.
+    *output = session.output;
+    played.map(|()| Response::Demonstrated(Vec::new()))
+}
+
 const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \
     Also: again starts over, next skips ahead, and leave returns to your own cluster.";
 const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
-/// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
-pub const LESSON_SEED: u64 = 1;
