@@ -9,6 +9,10 @@
 //! Everything that needs a session is here too: undo, saving, lessons and the page in the browser. The commands
 //! themselves are in [`command`](crate::command).
 //!
+//! From top to bottom: `prompt`, `ui` and `sandbox` feed lines to a `session`, which `open` creates. The session runs
+//! them on a `simulated` or a `live` cluster. It reads through `script` and `editor`, and writes through `output` and
+//! `save`; none of these knows the session.
+//!
 //! Tests: `tests/cli/scripts.rs` (the golden scripts in `tests/cli/scripts`), the other `tests/cli`,
 //! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
@@ -207,7 +211,7 @@ fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: b
         session.set_interrupt(CtrlC::listen(script.waker.clone()));
     }
 
-    match script.run(session, LineContext { bail: options.bail, ..LineContext::default() }) {
+    match session.run_script(script, LineContext { bail: options.bail, ..LineContext::default() }) {
         Err(CommandError::Output(error)) => Err(error.into()),
         ran => Ok(ran?),
     }

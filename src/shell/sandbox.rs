@@ -74,7 +74,7 @@ pub fn lesson(
     // Standard output has only the verdict. The errors of the answer's commands still go to standard error.
     session.output = Printer::standard(options.format, false);
     session.output.answers = Box::new(io::sink());
-    match script.run(&mut session, LineContext { origin: LineOrigin::Answer, ..LineContext::default() })? {
+    match session.run_script(script, LineContext { origin: LineOrigin::Answer, ..LineContext::default() })? {
         Flow::Interrupted => Ok(SessionStatus::Interrupted),
         _ => print("lesson", &session.mark(&chapters)?, options),
     }

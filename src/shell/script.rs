@@ -1,15 +1,12 @@
-//! Scripts: the lines of a file, a pipe or `-c`. Each line runs as soon as it arrives.
+//! Reads the lines of a script from a file, a pipe or `-c`. Each is available as soon as it arrives.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::{iter, mem, thread};
+use std::{iter, thread};
 
 use super::LineSource;
-use super::demo;
-use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::simulated::TYPED_BY_LESSON;
 use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
 use crate::command::{CommandError, FileAccess, escape};
@@ -23,7 +20,8 @@ pub struct Script {
     pub name: String,
     /// The files that its commands may use.
     pub access: FileAccess,
-    lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
+    /// The lines, without their ends. Reading one waits until it has arrived.
+    pub lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLine>>,
 }
@@ -55,65 +53,6 @@ impl Script {
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         let access = FileAccess::of_script(Some(path), is_trusted);
         Ok(Script { name, access, lines: Box::new(lines(BufReader::new(file))), waker: None })
-    }
-
-    /// Runs every line; with `bail`, up to the first error.
-    pub fn run(self, session: &mut Session, context: LineContext) -> Result<Flow, CommandError> {
-        let mut comments = String::new();
-        let mut chapters: u64 = 0;
-        for (number, line) in (1..).zip(self.lines) {
-            let line = match line {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(session.stop_at(Some(number))),
-                line => line.map_err(|error| unreadable(&self.name, &error, number - 1))?,
-            };
-            let mut text = line.as_slice();
-            if number == 1 {
-                text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-            }
-
-            // Comments are collected up to the next command, since a paragraph or a question takes several lines.
-            let is_comment = text.trim_ascii_start().first().is_none_or(|first| *first == b'#');
-            if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
-                comments.extend([&String::from_utf8_lossy(text), "\n"]);
-            } else {
-                record_comments(session, &mem::take(&mut comments), &self.access);
-            }
-
-            // The lesson that marks an answer types these lines itself. They would run twice.
-            if context.origin == LineOrigin::Answer && text.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
-                continue;
-            }
-            if text.starts_with(b"# chapter:") {
-                chapters += 1;
-                if chapters == 2 {
-                    session
-                        .output
-                        .note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
-                }
-            }
-
-            let flow =
-                session.run(text, LineContext { number: Some(number), access: Some(&self.access), ..context })?;
-            if flow != Flow::Continue || (context.bail && session.failures > 0) {
-                return Ok(flow);
-            }
-        }
-
-        record_comments(session, &comments, &self.access);
-        Ok(Flow::Continue)
-    }
-}
-
-/// Adds the title, paragraphs and questions among the comments to the recording. A mistake in them is no error here.
-fn record_comments(session: &mut Session, comments: &str, access: &FileAccess) {
-    let Some(simulated) = session.subject.simulated() else { return };
-    for chapter in demo::read(comments, "", access).unwrap_or_default() {
-        for step in &chapter.steps {
-            simulated.record_step(step);
-        }
-        if simulated.title.is_empty() {
-            simulated.title = chapter.title;
-        }
     }
 }
 
@@ -149,10 +88,6 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
 
 /// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
-/// The limit of the comments between two commands that are recorded.
-const MAX_COMMENT_BYTES: usize = 16 << 10;
-/// Some editors put these bytes at the beginning of a file.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The lines that are read ahead while one runs. Each may have [`MAX_LINE`] bytes.
 const LINES_AHEAD: usize = 1;
 

@@ -1,20 +1,19 @@
 //! A session: runs lines one after the other on a cluster, and prints the answers.
 
 mod lesson;
+mod source;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use self::lesson::OpenLesson;
 use super::complete::KnownNames;
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
-use super::script::Script;
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, live};
 use crate::api::Backend;
 use crate::command::numbers::{plural, timespan};
-use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::remote::LiveClient;
@@ -436,27 +435,6 @@ impl Session {
         }))
     }
 
-    /// Runs `source FILE`. An `exit` in the file ends only the file.
-    fn source(&mut self, path: &Path, context: LineContext) -> Result<Flow, CommandError> {
-        let script = Script::open(path, self.trusts_scripts)?;
-        // The resolved path reveals a cycle through another name of the same file.
-        let path = save::resolved(path);
-        let name = &script.name;
-        if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
-            let problem =
-                format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
-            return Err(CommandError::file(name, &problem, "it was not run", "remove this source command"));
-        }
-        if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
-            self.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
-        }
-
-        self.sourcing.push(path);
-        let flow = script.run(self, context);
-        self.sourcing.pop();
-        flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
-    }
-
     /// Records and prints the error of a command that is not executed.
     fn refuse(
         &mut self,
@@ -499,5 +477,3 @@ fn as_typed(word: &Word) -> String {
     let plain = escape::escaped(&word.bytes);
     if word.quoted || plain.as_bytes() != word.bytes { escape::word(&word.bytes) } else { plain }
 }
-
-const MAX_SOURCE_DEPTH: usize = 16;

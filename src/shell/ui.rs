@@ -58,7 +58,8 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
         if path.is_file() && files::read_text(path).is_ok_and(|script| demo::is_lesson(&script)) {
             session.open_lesson(read_chapters(path, session.trusts_scripts)?.into(), 0, LESSON_SEED)?;
         } else {
-            Script::open(path, session.trusts_scripts)?.run(session, LineContext::default())?;
+            let script = Script::open(path, session.trusts_scripts)?;
+            session.run_script(script, LineContext::default())?;
         }
     }
     // From here on the page shows the answers, which it takes from the recording.
