@@ -132,7 +132,7 @@ pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> Sessio
         }
     }
 
-    let contradicts_directory = error.is::<ShellError>() && diagnostic.code == Some(ErrorCode::SettingConflict);
+    let contradicts_directory = diagnostic.code == Some(ErrorCode::SettingConflict);
     if contradicts_directory { SessionStatus::WrongArguments } else { SessionStatus::Failed }
 }
 

@@ -6,6 +6,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::storage::directory::LockedDir;
@@ -87,6 +88,17 @@ fn conflicting_flag_is_refused() {
         on_directory(folder.path(), "get a -q", &["--replicas", "3", "--vnodes", "128", "--nodes", "3"]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "what agrees is welcome");
     assert!(image(folder.path()).len() >= before.len());
+}
+
+#[test]
+fn conflicting_flag_of_a_server_exits_with_2() {
+    let folder = temporary();
+    on_directory(folder.path(), "put a 1", &["--nodes", "1"]);
+    let serve = ["serve", "--redis", "127.0.0.1:0", "--data-dir", "d", "--vnodes", "64"];
+    let output = kvsim(folder.path()).args(serve).timeout(Duration::from_secs(60)).output().expect("the program");
+    let said = text(&output.stderr);
+    assert!(said.starts_with("KV-E140 "), "{said}");
+    assert_eq!(output.status.code(), Some(2));
 }
 
 #[test]

@@ -250,6 +250,10 @@ impl World {
         assert!(!status.success());
         let mut said = String::new();
         child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
+        // A flag that contradicts the directory is a wrong argument.
+        if said.contains("KV-E140") {
+            assert_eq!(status.code(), Some(2), "{said}");
+        }
         said
     }
 
