@@ -1,6 +1,5 @@
 // The state of the cluster after an event.
 import type { Text } from "../recording";
-import type { Pace } from "./pace";
 import type { Entry, Run } from "./run";
 import { byName } from "./text";
 
@@ -30,11 +29,17 @@ export interface Cluster {
   key?: Text;
 }
 
+/** A run, with the events that are played slowly. */
+interface Playback {
+  run: Run;
+  featured: Set<Entry>;
+}
+
 export const isDown = (node: Node) => node.state === "down" || node.state === "stopped";
 export const isProblem = (mark: Entry<"mark">) => ["stale", "lost", "failed"].includes(mark.kind);
 
 /** A mark that is not featured counts only if playback is `paused` on it. It would flash by otherwise. */
-export function clusterAt({ run, featured }: Pace, index: number, paused: boolean): Cluster {
+export function clusterAt({ run, featured }: Playback, index: number, paused: boolean): Cluster {
   const cluster: Cluster = { nodes: [] };
   const nodes = new Map<string, Node>();
   const node = (name: string) => {
