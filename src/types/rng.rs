@@ -4,6 +4,8 @@
 //! One seed gives a stream for each purpose. Draws for one purpose never shift another, so a cluster with a slower
 //! disk sees the same network. The generator is not cryptographic.
 
+use rand_xoshiro::Xoshiro256PlusPlus;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The independent random streams of one seed, one for each purpose.
@@ -30,26 +32,20 @@ impl RngStreams {
 }
 
 /// A xoshiro256++ generator. Its period is 2^256 - 1.
+///
+/// It turns bits into numbers itself, because the distributions of `rand` may change their results between versions.
 #[derive(Clone, Debug)]
-pub struct Rng {
-    state: [u64; 4],
-}
+pub struct Rng(Xoshiro256PlusPlus);
 
 impl Rng {
     /// Creates a generator whose state is the first four outputs of SplitMix64 from `seed`.
     pub fn from_seed(seed: u64) -> Rng {
-        let mut source = seed;
-        Rng { state: std::array::from_fn(|_| split_mix(&mut source)) }
+        Rng(Xoshiro256PlusPlus::seed_from_u64(seed))
     }
 
     /// Returns the next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
-        let [a, b, c, d] = self.state;
-        let result = a.wrapping_add(d).rotate_left(23).wrapping_add(a);
-        let c = c ^ a;
-        let d = d ^ b;
-        self.state = [a ^ d, b ^ c, c ^ (b << 17), d.rotate_left(45)];
-        result
+        self.0.next_u64()
     }
 
     /// Returns a number in `0.0..1.0`, with 53 random bits.
@@ -73,14 +69,6 @@ impl Rng {
             }
         }
     }
-}
-
-fn split_mix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

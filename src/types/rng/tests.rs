@@ -1,31 +1,12 @@
 use super::*;
 
-/// The published reference outputs: a generator that drifts from them would change every golden run.
+/// The numbers follow from the two published algorithms. If a new version of the crate changed them, every seed would play
+/// another run.
 #[test]
-fn generators_match_reference_vectors() {
-    let mut xoshiro = Rng { state: [1, 2, 3, 4] };
-    let outputs: [u64; 10] = std::array::from_fn(|_| xoshiro.next_u64());
-    assert_eq!(
-        outputs,
-        [
-            41943041,
-            58720359,
-            3588806011781223,
-            3591011842654386,
-            9228616714210784205,
-            9973669472204895162,
-            14011001112246962877,
-            12406186145184390807,
-            15849039046786891736,
-            10450023813501588000,
-        ]
-    );
-    let mut seed = 1234567;
-    let outputs: [u64; 5] = std::array::from_fn(|_| split_mix(&mut seed));
-    assert_eq!(
-        outputs,
-        [6457827717110365317, 3203168211198807973, 9817491932198370423, 4593380528125082431, 16408922859458223821]
-    );
+fn seed_gives_fixed_numbers() {
+    let mut rng = Rng::from_seed(1_234_567);
+    let outputs: [u64; 4] = std::array::from_fn(|_| rng.next_u64());
+    assert_eq!(outputs, [437095814655224680, 8127161015984454572, 18128670339019551454, 254746599813523466]);
 }
 
 #[test]
