@@ -1,4 +1,7 @@
 //! Enums whose variants have names.
+//!
+//! The crate `strum` derives the same. But users of `Level` and `SyncPolicy` would have to import its trait, and the
+//! library would build four more crates in place of this one macro.
 
 /// Defines an enum, with `ALL` variants in order and the `name` of each.
 macro_rules! named_enum {

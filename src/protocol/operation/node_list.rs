@@ -9,6 +9,8 @@ use crate::types::{MAX_COPIES, NodeId};
 pub const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
 
 /// Distinct nodes in the order of insertion, on the stack. Has room for two replica sets.
+///
+/// Operations, answers and events copy these lists, so it is not an `arrayvec::ArrayVec`, which is not `Copy`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NodeList {
     /// Nodes are never removed, so the unused places of all lists are equal.
