@@ -3,6 +3,7 @@
 //! `cargo test --test integration cli::scripts` runs one module. `Cargo.toml` lists the few tests that need a program
 //! of their own.
 
+mod cities;
 mod cli;
 mod cluster;
 mod conformance;

@@ -1,7 +1,5 @@
 //! Sends `kill -9` to the program. A killed first start leaves no partial state, and a killed load loses no
 //! acknowledged key.
-//!
-//! The load needs the 5,000 cities of `KVSIM_TEST_DATA` (a folder with `cities.tsv`); says so when it skips.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -14,6 +12,7 @@ use std::process::{Command, Stdio};
 
 use kvsim::internals::types::rng::Rng;
 
+use crate::cities::cities;
 use crate::cli::{kvsim, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
@@ -62,13 +61,8 @@ fn first_start_is_atomic_under_sigkill() {
 
 #[test]
 fn acknowledged_load_survives_sigkill() {
-    let Some(data) = std::env::var_os("KVSIM_TEST_DATA") else {
-        eprintln!("skipped: KVSIM_TEST_DATA names no folder with cities.tsv");
-        return;
-    };
-    let cities = fs::read_to_string(Path::new(&data).join("cities.tsv")).expect("cities.tsv");
-    let cities: Vec<(&str, &str)> = cities.lines().filter_map(|line| line.split_once('\t')).collect();
-    assert_eq!(cities.len(), 5_000);
+    let cities = cities();
+    let cities: Vec<(&str, &str)> = cities.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     let folder = tempfile::tempdir().expect("a temporary directory");
     write_lines(&folder.path().join("first.tsv"), cities.iter().map(|(key, value)| (*key, (*value).to_owned())));
     let (code, out, said) = on_directory(folder.path(), "load first.tsv; check");

@@ -4,13 +4,15 @@
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
 use std::collections::BTreeMap;
+use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::{env, fs};
 
 use kvsim::KeyValueStore;
 use kvsim::internals::types::rng::Rng;
+
+use crate::cities::cities;
 
 const KILLS: u64 = 20;
 /// Where the child finds its directory and the number of its load.
@@ -103,18 +105,4 @@ fn open(directory: &Path) -> KeyValueStore {
         store.add_server(label).unwrap();
     }
     store
-}
-
-/// The cities of the test data, or as many made-up ones.
-fn cities() -> Vec<(String, String)> {
-    let data = env::var_os("KVSIM_TEST_DATA")
-        .and_then(|folder| fs::read_to_string(Path::new(&folder).join("cities.tsv")).ok());
-    let Some(data) = data else {
-        println!("KVSIM_TEST_DATA has no cities.tsv: made-up keys instead");
-        return (0..5_000).map(|i| (format!("city{i}"), format!("{{\"population\":{i}}}"))).collect();
-    };
-    data.lines()
-        .filter_map(|line| line.split_once('\t'))
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
 }
