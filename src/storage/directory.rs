@@ -451,12 +451,18 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), 
 
     // The version is judged first, because a newer FORMAT would not parse and would look damaged.
     match (title, version) {
-        (Some(TITLE), Some(found)) if found > FORMAT_VERSION => {
+        (Some(TITLE), Some(found)) if found > FORMAT_VERSION && !has_damaged_version(&text, found) => {
             Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
         }
         // Even without the title it is no foreign file: the advice to move it away would leave the logs without FORMAT.
         _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
     }
+}
+
+/// Returns `true` if the checksum of FORMAT proves that it was written with a known version, and not with `found`.
+fn has_damaged_version(text: &str, found: u32) -> bool {
+    let with_version = |version| text.replacen(&format!("format: {found}"), &format!("format: {version}"), 1);
+    (1..=FORMAT_VERSION).any(|version| Manifest::from_text(&with_version(version)).is_some())
 }
 
 /// Reads at most `limit` bytes of a file.

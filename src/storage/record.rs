@@ -354,6 +354,11 @@ impl SegmentHeader {
 
     /// Decodes the header at the start of a file.
     pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
+        // Such a file looks foreign or newer, and `--recover prefix` would not touch it.
+        if has_damaged_signature(bytes) {
+            return Err(HeaderError::Damaged);
+        }
+
         let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
             // A file that ends within the magic bytes is a segment that was cut off.
             return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::Foreign });
@@ -374,6 +379,19 @@ impl SegmentHeader {
         let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto };
         if is_valid { Ok(header) } else { Err(HeaderError::Damaged) }
     }
+}
+
+/// Returns `true` if the checksum proves that the header was written with other magic bytes or another format version
+/// than it has now. The header of a foreign or newer file has no such checksum.
+fn has_damaged_signature(bytes: &[u8]) -> bool {
+    let Some(header) = bytes.get(..HEADER_BYTES) else { return false };
+    let checksum = (&header[HEADER_BYTES - CHECKSUM_BYTES..]).get_u64_le();
+    (1..=FORMAT_VERSION).any(|version| {
+        let mut written = MAGIC.to_vec();
+        written.put_u32_le(version);
+        written.put_slice(&header[written.len()..]);
+        written != header && header_checksum(&written) == checksum
+    })
 }
 
 /// Returns the checksum of a segment header. It is seeded, so that a run of zeros is not a valid header.

@@ -19,7 +19,6 @@ const KEYS: u64 = 8;
 #[derive(Default)]
 struct Tally {
     mended: u64,
-    untouchable: u64,
     cut: u64,
 }
 
@@ -44,9 +43,8 @@ fn bit_rot_is_detected() {
     let mended = sum(|tally| tally.mended);
     assert!(mended > 0);
     let told = format!(
-        "bits: {} refused and mended from the replicas, {} refused as no log, {} cut; each found in a running cluster",
+        "bits: {} refused and mended from the replicas, {} cut; each found in a running cluster",
         grouped(mended),
-        grouped(sum(|tally| tally.untouchable)),
         grouped(sum(|tally| tally.cut)),
     );
     row.end(bits.len() as u64, if is_hour() { 5_000 } else { 400 }, &told);
@@ -82,11 +80,6 @@ fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
             );
             tally.mended += 1;
             is_whole(&context, cluster);
-        }
-        // What is not known for a log of this node nobody may touch.
-        (Err(error), "KV-E103" | "KV-E104") => {
-            assert!(bit / 8 < 12 && error.code().name() == code, "{context}: {error}");
-            tally.untouchable += 1;
         }
         (opened, _) => panic!("{context}: {code}, then {:?}", opened.map(|(_, opened)| opened)),
     }

@@ -99,7 +99,7 @@ impl Segment {
 
     fn damaged_at(&self, at: usize, all: &[Record]) -> Expected {
         if at < HEADER_BYTES {
-            return Expected::Refused(&["KV-E101", "KV-E103", "KV-E104"]);
+            return Expected::Refused(&["KV-E101"]);
         }
         if self.is_merged {
             return Expected::Refused(&["KV-E107"]);

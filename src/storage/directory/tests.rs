@@ -184,7 +184,7 @@ fn damaged_format_file_is_refused() {
         (FRESH.to_text(Some(false)).replace("copies: 3", "copies: 2"), "KV-E101"),
         (FRESH.to_text(Some(false)).replace("vnodes: 128", "vnodes: many"), "KV-E101"),
         (FRESH.to_text(Some(false)) + "more\n", "KV-E101"),
-        (FRESH.to_text(Some(false)).replace("format: 2", "format: 3"), "KV-E104"),
+        (FRESH.to_text(Some(false)).replace("format: 2", "format: 3\nzones: 2"), "KV-E104"),
         (FRESH.to_text(Some(false)).replace("format: 2", "format: x"), "KV-E101"),
         (FRESH.to_text(Some(false)).replace("kvsim", "other"), "KV-E101"),
         (String::new(), "KV-E101"),
@@ -201,7 +201,7 @@ fn damaged_format_file_is_refused() {
         flipped[bit / 8] ^= 1 << (bit % 8);
         disk.plant(FORMAT, &flipped);
         let error = read_format(&disk, FORMAT).unwrap_err();
-        assert!(matches!(error.code().name(), "KV-E101" | "KV-E104"), "bit {bit}: {error}");
+        assert_eq!(error.code(), "KV-E101", "bit {bit}: {error}");
     }
     for len in 0..good.len() {
         disk.plant(FORMAT, &good[..len]);
@@ -297,7 +297,7 @@ fn interrupted_creation_needs_valid_temp_format() {
         (Some(text.clone()), true),
         (Some(text[..text.len() - 1].to_owned()), false),
         (Some(text.replace("copies: 3", "copies: 2")), false),
-        (Some(text.replace("format: 2", "format: 3")), false),
+        (Some(text.replace("format: 2", "format: 3\nzones: 2")), false),
         (Some(String::new()), false),
         (None, false),
     ] {

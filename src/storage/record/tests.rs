@@ -82,12 +82,7 @@ fn truncated_or_flipped_header_is_rejected() {
         for bit in 0..HEADER_BYTES * 8 {
             let mut flipped = bytes;
             flipped[bit / 8] ^= 1 << (bit % 8);
-            let flaw = SegmentHeader::decode(&flipped).unwrap_err();
-            match bit / 8 {
-                0..8 => assert_eq!(flaw, HeaderError::Foreign, "bit {bit}"),
-                8..12 => assert!(matches!(flaw, HeaderError::Damaged | HeaderError::Newer(2..)), "bit {bit}"),
-                _ => assert_eq!(flaw, HeaderError::Damaged, "bit {bit}"),
-            }
+            assert_eq!(SegmentHeader::decode(&flipped), Err(HeaderError::Damaged), "bit {bit}");
         }
     }
     assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderError::Foreign));

@@ -225,6 +225,14 @@ fn invalid_config_is_violation() {
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
 
+/// A bit flips in the first bytes of a segment, late in a ring change that needs this node. It must not take its own
+/// file for a foreign or a newer one.
+#[test]
+fn node_recovers_from_damaged_segment_signature() {
+    assert_seed_is_clean(12_046_566, Profile::Default);
+    assert_seed_is_clean(12_075_674, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]

@@ -69,7 +69,7 @@ fn e101_node_starts_with_restored_format_file() {
             assert_advises(&world.refused(nodes[1].port, flags), "KV-E101", "restore it from a backup");
         }
     }
-    fs::write(&format, backup.replace("format: ", "format: 9")).unwrap();
+    fs::write(&format, backup.replace("format: 2", "format: 3\nzones: 2")).unwrap();
     assert_advises(&world.refused(nodes[1].port, &[]), "KV-E104", "use a newer kvsim");
 
     assert_eq!(fs::read_to_string(world.directory(nodes[0].port).join("FORMAT")).unwrap(), backup);

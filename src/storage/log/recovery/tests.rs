@@ -124,9 +124,7 @@ fn bit_flip_is_truncated_unless_synced() {
             let image = with_file(&disk, &name, &flipped);
             let context = format!("bit {bit}, synced at {syncs:?}");
             if bit / 8 < HEADER_BYTES {
-                let error = error(&image, one_segment());
-                assert!(matches!(error.code().name(), "KV-E101" | "KV-E103" | "KV-E104"), "{context}: {error}");
-                is_refused(&context, &image, error.code().name());
+                is_refused(&context, &image, "KV-E101");
                 continue;
             }
             let good = ends.iter().take_while(|(end, _)| *end as usize <= bit / 8).count() as u64;

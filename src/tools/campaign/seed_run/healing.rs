@@ -35,7 +35,7 @@ impl SeedRun<'_> {
             damaged = self.restart_all_but(&absent);
         }
         if damaged.len() == self.labels().count() {
-            // The only node takes its damaged file for a foreign one. Refusing is all that it can do.
+            // The only node has a damaged log, and may not recover a prefix. Refusing is all that it can do.
             return self.check();
         }
         if self.cluster.change_needs_any_of(&damaged) {

@@ -91,6 +91,8 @@ fn foreign_files_are_refused() {
 fn newer_format_is_refused() {
     let mut newer = made(header(1, None), 1..=2);
     newer[8] = 3;
+    // A newer kvsim has computed its own checksum. With ours, the version would be a flipped bit.
+    newer[HEADER_BYTES - 1] ^= 1;
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
