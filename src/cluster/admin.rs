@@ -203,7 +203,8 @@ impl Cluster {
                 self.tell_of_appointment(id);
 
                 let is_current = self.topology_at(id).is_some_and(|own| own.epoch() >= self.topology.epoch());
-                if self.nodes.len() == 1 && !(is_current && self.topology.record().voters.contains(&id)) {
+                let is_voter = self.topology.record().voters.contains(&id);
+                if (self.nodes.len() == 1 && !(is_current && is_voter)) || self.has_forgotten_join(id) {
                     // No other node is left to tell it the topology or to make it a voter.
                     self.appoint_voters()?;
                     state = AdminState::Electing;
@@ -229,6 +230,18 @@ impl Cluster {
         };
 
         Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now, submitted: None, end })
+    }
+
+    /// Returns true if `id` is the only member, and damage that looked like a torn tail took a join that it had committed.
+    ///
+    /// The node cannot know that, and would commit another topology under the same epoch.
+    fn has_forgotten_join(&self, id: NodeId) -> bool {
+        let (Some(host), Some(agent)) = (self.nodes.get(&id), self.agent(id)) else { return false };
+        let election = agent.election();
+        let accepted = election.hard_state().accepted.as_ref().map(|accepted| accepted.topology.epoch());
+        let newest = accepted.unwrap_or_default().max(election.committed().epoch());
+        let is_only_member = matches!(self.ring_members(), [member] if member.id == id);
+        host.has_lost_unnoticed && is_only_member && newest < self.topology.epoch()
     }
 
     /// Advances a job, and returns its result once it is done.

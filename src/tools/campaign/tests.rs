@@ -233,6 +233,12 @@ fn node_recovers_from_damaged_segment_signature() {
     assert_seed_is_clean(12_075_674, Profile::Default);
 }
 
+/// A bit flips in the last synced records of the only voter. They look like a torn tail, and take a committed join along.
+#[test]
+fn founder_is_told_of_forgotten_join() {
+    assert_seed_is_clean(12_035_772, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
