@@ -16,15 +16,15 @@
 //! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone, at a node alone |
 //!
 //! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
-//! a mistake in HTTP itself has the code `KV-E401`.
+//! a mistake in HTTP itself has the code `KV-E401`. A head that hyper cannot parse, or that is too long, gets only a status from
+//! hyper: 400 or 431.
 //!
 //! A node names itself in its responses, by `kvsim-cluster` and `kvsim-node`. It rejects a request that names another with 421.
 //!
 //! # Limits
 //!
-//! The requests of a connection are served one at a time. Each head is read whole and checked before hyper gets it, so the
-//! limits hold to the byte, and a request that could be read in two ways is rejected. A connection that breaks a rule is closed
-//! after the response.
+//! The requests of a connection are served one at a time. hyper parses them, and limits a head to [`MAX_HEAD_BYTES`]. The
+//! socket that it is given enforces the times in [`HttpLimits`]. A connection that breaks a rule is closed after the response.
 //!
 //! Large bodies of requests and responses share [`HttpLimits::memory`]. One that does not fit gets 503, and changes nothing.
 //!
@@ -47,6 +47,7 @@ mod head;
 mod identity;
 mod request;
 mod routes;
+mod stream;
 pub mod ui;
 
 use std::collections::VecDeque;
@@ -82,7 +83,7 @@ pub struct HttpLimits {
     pub peer_connections: usize,
     /// The most connections that are being sent a 503 at once. More are closed without a response.
     pub turned_away: usize,
-    /// The time from the first byte of a head to its last.
+    /// The time from the first byte of a head to its last. A head that begins behind an unanswered request also has `idle`.
     pub head: Duration,
     /// The time from the end of a head to the last byte of its body.
     pub body: Duration,
@@ -264,7 +265,7 @@ impl PeerReserve {
 /// The longest head of a request with its end, in bytes.
 pub const MAX_HEAD_BYTES: usize = 8 << 10;
 
-/// The most header fields of a request.
+/// The most header fields of a request. From 101 on, hyper rejects the head as too long.
 pub const MAX_HEADERS: usize = 64;
 
 /// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.

@@ -42,12 +42,12 @@ impl HttpError {
         )
     }
 
-    /// Returns the error for a request that no well-behaved client makes. `TooLarge` is about its head.
+    /// Returns the error for a request that no well-behaved client makes.
     pub fn hostile(kind: HostileKind, what: &str) -> HttpError {
         let (status, remedy) = match kind {
             HostileKind::Malformed => (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time"),
             HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send the complete request"),
-            HostileKind::TooLarge => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer or shorter headers"),
+            HostileKind::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send less at once"),
             HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers"),
             HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost"),
             HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),

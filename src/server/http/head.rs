@@ -1,59 +1,43 @@
-//! Checks the head of a request before hyper parses it.
+//! Checks a head that hyper has parsed, for the rules that hyper leaves to the server.
 //!
-//! hyper rejects most malformed heads itself. It accepts, without a trace in the parsed request, lines that end in a bare line
-//! feed, a repeated `Content-Length`, and one beside `Transfer-Encoding`. Those are the means of request smuggling, so they are
-//! rejected here, together with heads that are too large or for another host.
+//! hyper accepts three forms that RFC 9112 tolerates: lines that end in a bare line feed, a `Content-Length` that is repeated
+//! with the same number, and one beside `Transfer-Encoding`. The last is ignored, and the connection ends with that request.
 
+use axum::http::header::{HOST, TRANSFER_ENCODING};
+use axum::http::{Method, Request};
+
+use super::MAX_HEADERS;
 use super::counters::HostileKind;
 use super::error::HttpError;
-use super::{MAX_HEAD_BYTES, MAX_HEADERS};
 
-/// Returns the length in bytes of the head that `bytes` begin with, or `None` if it is incomplete.
-pub fn length(bytes: &[u8]) -> Result<Option<usize>, HttpError> {
-    let end = bytes.windows(4).position(|window| window == b"\r\n\r\n").map(|at| at + 4);
-    let head = &bytes[..end.unwrap_or(bytes.len())];
-
-    // The line feed behind a last carriage return may be yet to come.
-    let text = String::from_utf8_lossy(head.strip_suffix(b"\r").unwrap_or(head));
-    if text.split("\r\n").any(|line| line.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t')) {
-        return Err(HttpError::malformed("the headers contain control characters, or lines that do not end in CR LF"));
-    }
-    // An incomplete head will have at least one more byte.
-    if head.len() + usize::from(end.is_none()) > MAX_HEAD_BYTES {
-        let what = format!("the request headers exceed {MAX_HEAD_BYTES} bytes");
-        return Err(HttpError::hostile(HostileKind::TooLarge, &what));
-    }
-
-    if end.is_some() {
-        check_fields(&text)?;
-    }
-    Ok(end)
-}
-
-fn check_fields(head: &str) -> Result<(), HttpError> {
-    let lines = head.lines().skip(1).filter(|line| !line.is_empty());
-    // A line without a colon gets an empty name, which is rejected below.
-    let fields: Vec<_> = lines.map(|line| line.split_once(':').unwrap_or_default()).collect();
-    if fields.len() > MAX_HEADERS {
+/// Rejects a request that has too many headers, could be read in two ways, or is for a proxy or for another host.
+pub fn check<B>(request: &Request<B>) -> Result<(), HttpError> {
+    let headers = request.headers();
+    if headers.len() > MAX_HEADERS {
         let what = format!("the request has more than {MAX_HEADERS} headers");
         return Err(HttpError::hostile(HostileKind::TooManyHeaders, &what));
     }
-    if fields.iter().any(|(name, _)| name.is_empty() || name.contains([' ', '\t'])) {
-        return Err(HttpError::malformed("a header name is missing or invalid"));
-    }
-
-    let named = |wanted: &'static str| fields.iter().filter(move |(name, _)| name.eq_ignore_ascii_case(wanted));
-    if named("content-length").chain(named("transfer-encoding")).count() > 1 {
+    if headers.get_all(TRANSFER_ENCODING).iter().count() > 1 {
         return Err(HttpError::malformed("the length of the body is given more than once"));
     }
-    match named("host").collect::<Vec<_>>()[..] {
-        [(_, host)] => check_host(host.trim_ascii()),
-        _ => Err(HttpError::malformed("the request must have exactly one Host header")),
+
+    let mut hosts = headers.get_all(HOST).iter();
+    let (Some(host), None) = (hosts.next(), hosts.next()) else {
+        return Err(HttpError::malformed("the request must have exactly one Host header"));
+    };
+    check_host(host.to_str().unwrap_or_default())?;
+
+    if request.method() == Method::CONNECT {
+        return Err(HttpError::malformed("this server is not a proxy"));
+    }
+    match request.uri().authority() {
+        Some(authority) => check_host(authority.as_str()),
+        None => Ok(()),
     }
 }
 
 /// Rejects a request for another host.
-pub fn check_host(host: &str) -> Result<(), HttpError> {
+fn check_host(host: &str) -> Result<(), HttpError> {
     if !is_local(host) {
         return Err(HttpError::hostile(HostileKind::ForeignHost, "the request is for another host"));
     }

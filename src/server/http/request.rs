@@ -11,21 +11,13 @@ use http_body_util::BodyExt as _;
 
 use super::counters::HostileKind;
 use super::error::HttpError;
-use super::head;
 use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::types::{Key, LimitError, Time};
 
-/// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
-pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
-    if *method == Method::CONNECT {
-        return Err(HttpError::malformed("this server is not a proxy"));
-    }
-    if let Some(authority) = uri.authority() {
-        head::check_host(authority.as_str())?;
-    }
-
+/// Rejects a request that a page of another origin makes.
+pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
     // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
     let is_link = *method == Method::GET
         && uri.path() == "/"
@@ -154,7 +146,7 @@ pub async fn value(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, 
 pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
         let what = format!("the request body exceeds {max} bytes");
-        HttpError::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once")
+        HttpError::hostile(HostileKind::TooLarge, &what)
     })
     .await
 }

@@ -359,6 +359,19 @@ fn non_reusable_connection_is_closed() {
 }
 
 #[test]
+fn head_is_complete_only_at_blank_line() {
+    let server = server();
+    let head = "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    for cut in 1..head.len() {
+        let mut client = server.connect();
+        client.send(&head[..cut]);
+        assert!(!client.hears(Duration::from_millis(2)), "{cut}");
+        client.send(&head[cut..]);
+        assert_eq!(client.reply(false).unwrap().status, 200, "{cut}");
+    }
+}
+
+#[test]
 fn expect_100_continue_is_honored() {
     let server = server();
     let mut client = server.connect();
@@ -485,11 +498,14 @@ fn idle_timeout_spares_busy_connections() {
 fn shutdown_drains_in_flight_requests() {
     let mut server = server();
     let (mut working, mut idle) = (server.connect(), server.connect());
+    let mut slow = server.connect();
+    slow.send("GET /hea");
     assert_eq!(idle.ask("GET", "/healthz", "", "").status, 200);
     working.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
     wait_until("the request arrives", || server.fake.last_call().starts_with("get"));
     server.stop();
     assert!(idle.is_closed());
+    assert!(slow.is_closed());
     assert!(!working.hears(Duration::from_millis(50)));
     server.fake.open.send_replace(true);
     assert_eq!(working.reply(false).unwrap().status, 404);
@@ -560,17 +576,5 @@ proptest! {
         prop_assert_eq!(client.ask("GET", &format!("/kv/{other}"), "", "").body, value);
         prop_assert_eq!(client.ask("DELETE", &format!("/kv/{other}"), "", "").status, 200);
         prop_assert_eq!(client.ask("GET", &format!("/kv/{target}"), "", "").status, 404);
-    }
-
-    /// Bytes after the head do not change its length. A truncated head is incomplete wherever it is cut.
-    #[test]
-    fn head_is_complete_only_at_blank_line(bytes in prop::collection::vec(any::<u8>(), 0..300), cut in 0..300_usize) {
-        let whole = [b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", bytes.as_slice()].concat();
-        prop_assert_eq!(head::length(&whole).unwrap(), Some(35));
-        let part = &whole[..cut.min(34)];
-        prop_assert_eq!(head::length(part).unwrap(), None);
-        if let Ok(Some(length)) = head::length(&bytes) {
-            prop_assert!(bytes[..length].ends_with(b"\r\n\r\n"));
-        }
     }
 }

@@ -13,12 +13,18 @@ fn quick() -> Server {
     Server::start(HttpLimits { max_value: 1000, head: span, body: span, answer: span, ..HttpLimits::default() })
 }
 
-/// A request, whether the client then says that no more will come, and the status of the answer.
-type Attack = (Vec<u8>, bool, u16);
+struct Attack {
+    bytes: Vec<u8>,
+    /// The client then says that no more will come.
+    ends: bool,
+    status: u16,
+    /// False if hyper answers by itself, without a body.
+    has_json: bool,
+}
 
 /// Sends it and looks at the answer; then an honest client must be served.
 #[track_caller]
-fn attack(server: &Server, kind: HostileKind, (bytes, ends, status): &Attack) {
+fn attack(server: &Server, kind: HostileKind, Attack { bytes, ends, status, has_json }: &Attack) {
     let shown = String::from_utf8_lossy(bytes.get(..bytes.len().min(200)).unwrap()).into_owned();
     let before = server.counters.hostile(kind);
     let mut client = server.connect();
@@ -28,8 +34,15 @@ fn attack(server: &Server, kind: HostileKind, (bytes, ends, status): &Attack) {
     }
     let reply: Reply = client.reply(false).unwrap_or_else(|| panic!("no answer to {shown:?}"));
     let code = if *status == 413 && shown.contains("/kv/") { "KV-E131" } else { "KV-E401" };
-    assert_eq!((reply.status, reply.code().as_deref()), (*status, Some(code)), "{shown:?}");
+    assert_eq!((reply.status, !reply.body.is_empty()), (*status, *has_json), "{shown:?}");
+    if *has_json {
+        assert_eq!(reply.code().as_deref(), Some(code), "{shown:?}");
+    }
     assert_eq!(reply.field("connection"), if reply.status == 403 { "" } else { "close" }, "{shown:?}");
+    if !has_json {
+        // The server learns of hyper's own response only once it is sent, and counts it before it closes.
+        assert!(client.is_closed(), "{shown:?}");
+    }
     assert_eq!(server.counters.hostile(kind), before + 1, "{shown:?} is {kind:?}");
     assert_eq!(server.ask("GET", "/healthz", "").status, 200, "after {shown:?}");
 }
@@ -44,7 +57,11 @@ fn put(fields: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
 }
 
 fn stays(status: u16, all: Vec<Vec<u8>>) -> Vec<Attack> {
-    all.into_iter().map(|bytes| (bytes, false, status)).collect()
+    all.into_iter().map(|bytes| Attack { bytes, ends: false, status, has_json: true }).collect()
+}
+
+fn rejected_by_hyper(status: u16, all: Vec<Vec<u8>>) -> Vec<Attack> {
+    all.into_iter().map(|bytes| Attack { bytes, ends: false, status, has_json: false }).collect()
 }
 
 fn slow_heads() -> Vec<Attack> {
@@ -75,7 +92,7 @@ fn too_large() -> Vec<Attack> {
     let over = MAX_PEER_BODY + 1;
     let peer = format!("kvsim-cluster: 0000000000000abc\r\nContent-Length: {over}\r\n");
     let bare = request("GET /", "x: \r\n", "").len();
-    let mut attacks = stays(
+    let mut attacks = rejected_by_hyper(
         431,
         vec![
             request("GET /", &format!("x: {}\r\n", "y".repeat(MAX_HEAD_BYTES + 1 - bare)), ""),
@@ -84,6 +101,9 @@ fn too_large() -> Vec<Attack> {
             request("GET /", &"x: 0123456789012345678901234567890123456789\r\n".repeat(200), ""),
             vec![b'a'; MAX_HEAD_BYTES],
             vec![b'a'; 1_000_000],
+            request("GET /", &"a:\r\n".repeat(100), ""),
+            request("GET /", &"a:\r\n".repeat(1500), ""),
+            put("Content-Length: 18446744073709551615\r\n", "v"),
         ],
     );
     let chunks = |size: usize, count: usize| format!("{size:x}\r\n{}\r\n", "v".repeat(size)).repeat(count);
@@ -107,23 +127,15 @@ fn too_large() -> Vec<Attack> {
 }
 
 fn too_many_headers() -> Vec<Attack> {
-    let fields = [MAX_HEADERS, 100, 1500].map(|count| request("GET /", &"a:\r\n".repeat(count), ""));
+    let fields = [MAX_HEADERS, 99].map(|count| request("GET /", &"a:\r\n".repeat(count), ""));
     stays(431, fields.into())
 }
 
-fn malformed_heads() -> Vec<Attack> {
+fn unparsable_heads() -> Vec<Attack> {
     let mut all: Vec<Vec<u8>> = [
         "\x16\x03\x01\x02\0\x01\0\x01\u{7c}\x03\x03",
         "*1\r\n$4\r\nPING\r\n\r\n",
-        "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
         "GET /\r\n\r\n",
-        "GET /healthz HTTP/1.1\r\n\r\n",
-        "GET /healthz HTTP/1.0\r\n\r\n",
-        "GET /healthz HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n\r\n",
-        "GET /healthz HTTP/1.1\r\nHost: localhost\r\nhost: evil.example\r\n\r\n",
-        "GET /healthz HTTP/1.1\nHost: localhost\n\n",
-        "GET /healthz HTTP/1.1\r\nHost: localhost\n\r\n",
-        "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\n",
         "GET /healthz HTTP/2.0\r\nHost: localhost\r\n\r\n",
         "GET /healthz HTTP/1.2\r\nHost: localhost\r\n\r\n",
         "GET /healthz http/1.1\r\nHost: localhost\r\n\r\n",
@@ -136,7 +148,6 @@ fn malformed_heads() -> Vec<Attack> {
         "GET /\0 HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET /\x1b[2J HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "GET kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n",
-        "CONNECT localhost:80 HTTP/1.1\r\nHost: localhost\r\n\r\n",
         "POST /peer/join HTTP/1.0\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     ]
     .map(|text| text.as_bytes().to_vec())
@@ -154,9 +165,6 @@ fn malformed_heads() -> Vec<Attack> {
         "x(: a",
         "\u{e9}: a",
         "Host : evil.example",
-        "Content-Length: 1\r\nTransfer-Encoding: chunked",
-        "Transfer-Encoding: chunked\r\nContent-Length: 1",
-        "Content-Length: 1\r\ncontent-length: 1",
         "Content-Length: 1\r\nContent-Length: 2",
         "Content-Length: 1, 1",
         "Content-Length: -1",
@@ -165,15 +173,27 @@ fn malformed_heads() -> Vec<Attack> {
         "Content-Length: 1 1",
         "Content-Length:",
         "Content-Length: 99999999999999999999",
-        "Content-Length: 18446744073709551615",
         "Transfer-Encoding: gzip",
         "Transfer-Encoding: chunked, gzip",
         "Transfer-Encoding: xchunked",
         "Transfer-Encoding: identity",
-        "Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked",
     ] {
         all.push(put(&format!("{field}\r\n"), "v"));
     }
+    rejected_by_hyper(400, all)
+}
+
+fn malformed_heads() -> Vec<Attack> {
+    let heads = [
+        "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+        "GET /healthz HTTP/1.1\r\n\r\n",
+        "GET /healthz HTTP/1.0\r\n\r\n",
+        "GET /healthz HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n\r\n",
+        "GET /healthz HTTP/1.1\r\nHost: localhost\r\nhost: evil.example\r\n\r\n",
+        "CONNECT localhost:80 HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    ];
+    let mut all = heads.map(|text| text.as_bytes().to_vec()).to_vec();
+    all.push(put("Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", "v"));
     stays(400, all)
 }
 
@@ -182,6 +202,8 @@ fn malformed_bodies() -> Vec<Attack> {
     let bodies =
         ["zz\r\n", "-1\r\n", " \r\n", "ffffffffffffffffff\r\n", "1\r\nab\r\n0\r\n\r\n", "1\nv\n0\n\n", "1;\n\r\nv\r\n"];
     let mut all = bodies.map(chunked).to_vec();
+    all.push(put("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n", "v"));
+    all.push(put("Transfer-Encoding: chunked\r\nContent-Length: 1\r\n", "v"));
     all.push(chunked(&format!("1;{}", "x".repeat(100_000))));
     all.push(chunked(&format!("0\r\n{}", "x: y\r\n".repeat(10_000))));
     stays(400, all)
@@ -190,7 +212,6 @@ fn malformed_bodies() -> Vec<Attack> {
 fn truncated() -> Vec<Attack> {
     let all = [
         b"G".to_vec(),
-        b"\r".to_vec(),
         b"GET / HTTP/1.1\r\nHost: localhost\r\n".to_vec(),
         b"GET / HTTP/1.1\r\nHost: localhost\r\n\r".to_vec(),
         put("Content-Length: 10\r\n", ""),
@@ -201,7 +222,7 @@ fn truncated() -> Vec<Attack> {
         put("Transfer-Encoding: chunked\r\n", "3\r\nabc\r\n"),
         put("Transfer-Encoding: chunked\r\n", "3\r\nabc\r\n0\r\n"),
     ];
-    all.map(|bytes| (bytes, true, 400)).into()
+    all.map(|bytes| Attack { bytes, ends: true, status: 400, has_json: true }).into()
 }
 
 fn foreign_hosts() -> Vec<Attack> {
@@ -278,7 +299,7 @@ fn own_origin_and_links_are_served() {
 fn no_response_can_be_embedded() {
     let server = Server::start(HttpLimits::default());
     server.fake.hold("k", b"var x = 1".to_vec());
-    for target in ["/kv/k", "/kv/none", "/", "/nowhere", "/a b"] {
+    for target in ["/kv/k", "/kv/none", "/", "/nowhere", "http://evil.example/"] {
         let reply = server.ask("GET", target, "");
         let fields = ["cross-origin-resource-policy", "x-content-type-options", "x-frame-options"];
         assert_eq!(fields.map(|name| reply.field(name)), ["same-origin", "nosniff", "DENY"], "{target}");
@@ -288,11 +309,12 @@ fn no_response_can_be_embedded() {
 #[test]
 fn hostile_requests_are_rejected_and_counted() {
     let server = quick();
-    let attacks: [(HostileKind, Vec<Attack>); 9] = [
+    let attacks: [(HostileKind, Vec<Attack>); 10] = [
         (HostileKind::SlowHead, slow_heads()),
         (HostileKind::SlowBody, slow_bodies()),
         (HostileKind::TooLarge, too_large()),
         (HostileKind::TooManyHeaders, too_many_headers()),
+        (HostileKind::Malformed, unparsable_heads()),
         (HostileKind::Malformed, malformed_heads()),
         (HostileKind::Malformed, malformed_bodies()),
         (HostileKind::Truncated, truncated()),
@@ -317,6 +339,55 @@ fn hostile_requests_are_rejected_and_counted() {
         let line = format!("kvsim_http_hostile_requests_total{{kind=\"{}\"}} {count}\n", kind.name());
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
+}
+
+/// RFC 9112 lets a server accept these forms. Each has one meaning, and nothing behind it is taken for a part of it.
+#[test]
+fn tolerated_heads_have_one_meaning() {
+    let server = quick();
+    for head in [
+        "GET /healthz HTTP/1.1\nHost: localhost\n\n",
+        "GET /healthz HTTP/1.1\r\nHost: localhost\n\r\n",
+        "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\n",
+    ] {
+        let mut client = server.connect();
+        client.send(head);
+        assert_eq!(client.reply(false).unwrap().status, 200, "{head:?}");
+    }
+    let mut client = server.connect();
+    client.send("GET /healthz HTTP/1.1\r\nHost: localhost\nHost: evil.example\r\n\r\n");
+    assert_eq!(client.reply(false).unwrap().status, 400, "a bare line feed hides no header");
+
+    let mut client = server.connect();
+    client.send(put("Content-Length: 1\r\ncontent-length: 1\r\n", "v"));
+    assert_eq!(client.reply(false).unwrap().status, 200);
+    assert_eq!(client.ask("GET", "/kv/k", "", "").body, b"v");
+
+    client.send(put("Content-Length: 1\r\nTransfer-Encoding: chunked\r\n", "2\r\nab\r\n0\r\n\r\n"));
+    assert_eq!(client.reply(false).unwrap().field("connection"), "close");
+    assert!(client.is_closed());
+    assert_eq!(server.ask("GET", "/kv/k", "").body, b"ab");
+}
+
+/// The deadlines hold for every request of a connection, not only for the first.
+#[test]
+fn later_head_times_out() {
+    let span = Duration::from_millis(400);
+    let health = request("GET /healthz", "", "");
+
+    let server = quick();
+    let mut client = server.connect();
+    assert_eq!(client.ask("PUT", "/kv/k", "", "v").status, 200);
+    client.send("GET /");
+    assert_eq!(client.reply(false).unwrap().status, 408);
+
+    // hyper has read the start of this head together with the request before it.
+    let server = Server::start(HttpLimits { idle: span, ..HttpLimits::default() });
+    let mut client = server.connect();
+    client.send([&health[..], b"GET /"].concat());
+    assert_eq!(client.reply(false).unwrap().status, 200);
+    assert_eq!(client.reply(false).unwrap().status, 408);
+    assert_eq!(server.counters.hostile(HostileKind::SlowHead), 1);
 }
 
 /// Sending a byte now and then does not extend the deadline.
@@ -392,6 +463,7 @@ fn bodies_share_memory_budget() {
     refused_while(put("Content-Length: 100000\r\nExpect: 100-continue\r\n", ""));
     server.fake.hold("large", vec![1; 64 << 20]);
     refused_while(request("GET /kv/large", "", ""));
+    refused_while(request("GET /kv/large", "Content-Length: 5\r\n", ""));
 }
 
 /// A request hidden in the body of another request is never executed.
