@@ -23,7 +23,6 @@
 mod batch;
 mod commands;
 mod connection;
-mod dispatch;
 mod engine;
 mod event_loop;
 mod fast;

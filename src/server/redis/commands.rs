@@ -11,7 +11,6 @@
 mod connection;
 mod docs;
 mod expiry;
-mod introspection;
 mod scan;
 mod server;
 mod strings;
@@ -24,7 +23,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub use self::strings::DELETE_ALL;
+pub use self::table::DELETE_ALL;
 use super::engine::JobKind;
 use super::event_loop::{RespLoop, ServerInfo};
 use super::keyspace::KeyQuery;

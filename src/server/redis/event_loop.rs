@@ -2,6 +2,8 @@
 //!
 //! A turn reads at most [`READ_BYTES`] from a client, so one client's flood does not hold up the others.
 
+mod dispatch;
+
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Write};
 use std::mem::take;

@@ -3,9 +3,7 @@
 use bytes::Bytes;
 
 use super::expiry::{ExpiryUnit, expiry_unit};
-use super::{
-    Handler, OK, RedisCommand, RespResult, SYNTAX, command_name, integer, is, parse_key, parse_keys, table, wrong_arity,
-};
+use super::{Handler, OK, RespResult, SYNTAX, command_name, integer, is, parse_key, parse_keys, wrong_arity};
 use crate::server::redis::resp::{DIGITS, Resp, decimal};
 use crate::server::redis::working_set::WorkingSet;
 use crate::types::{Key, Time, Value};
@@ -225,14 +223,6 @@ pub fn del(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     }
     Ok(Resp::Integer(deleted))
 }
-
-/// Deletes keys without reading them. Clients cannot send it: `FLUSHDB` runs it if other databases have keys too.
-pub static DELETE_ALL: RedisCommand = table::writing("flushdb", -1, &[], table::ALL, |args, keys| {
-    for key in parse_keys(&args[1..])? {
-        keys.delete(key);
-    }
-    Ok(OK)
-});
 
 pub fn exists(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let mut count = 0;

@@ -1,10 +1,12 @@
 //! The table of all commands, and the search in it.
 
+mod introspection;
+
 use bytes::Bytes;
 
 use super::expiry::{self, EX, EXAT, PX, PXAT};
 use super::{
-    Handler, KeySpec, KeysFn, RedisCommand, SessionFn, StoreCall, connection, integer, introspection, scan, server,
+    Handler, KeySpec, KeysFn, OK, RedisCommand, SessionFn, StoreCall, connection, integer, parse_keys, scan, server,
     shown, strings,
 };
 use crate::server::redis::keyspace::KeyQuery;
@@ -90,6 +92,14 @@ pub static COMMANDS: &[RedisCommand] = &[
     RedisCommand { keys: ALL, ..other("watch", -2, CONNECTION, Handler::Job(connection::watch)) },
 ];
 
+/// Deletes keys without reading them. Clients cannot send it: `FLUSHDB` runs it if other databases have keys too.
+pub static DELETE_ALL: RedisCommand = writing("flushdb", -1, &[], ALL, |args, keys| {
+    for key in parse_keys(&args[1..])? {
+        keys.delete(key);
+    }
+    Ok(OK)
+});
+
 /// Returns the command that the first argument names, or the subcommand that the first two name.
 pub fn resolve(args: &[Bytes]) -> Result<&'static RedisCommand, String> {
     let name = &args[0];
@@ -112,16 +122,16 @@ pub fn resolve(args: &[Bytes]) -> Result<&'static RedisCommand, String> {
 }
 
 /// Returns the command with this name, which is written as in the table but in any case.
-pub fn find(name: &[u8]) -> Option<&'static RedisCommand> {
+fn find(name: &[u8]) -> Option<&'static RedisCommand> {
     COMMANDS.get(position(&[name])?)
 }
 
 /// Returns the commands that are not subcommands.
-pub fn top_level() -> impl Iterator<Item = &'static RedisCommand> {
+fn top_level() -> impl Iterator<Item = &'static RedisCommand> {
     COMMANDS.iter().filter(|command| !command.name.contains('|'))
 }
 
-pub fn subcommands(parent: &RedisCommand) -> impl Iterator<Item = &'static RedisCommand> {
+fn subcommands(parent: &RedisCommand) -> impl Iterator<Item = &'static RedisCommand> {
     COMMANDS.iter().filter(|command| is_subcommand(command, parent))
 }
 
@@ -162,7 +172,7 @@ const fn changing(name: CommandName, arity: i32, flags: FlagList, keys: KeySpec,
 }
 
 /// A command that writes its keys without reading them.
-pub const fn writing(name: CommandName, arity: i32, flags: FlagList, keys: KeySpec, run: KeysFn) -> RedisCommand {
+const fn writing(name: CommandName, arity: i32, flags: FlagList, keys: KeySpec, run: KeysFn) -> RedisCommand {
     RedisCommand { name, arity, flags, keys, handler: Handler::Keys { reads: |_| false, writes: true, run } }
 }
 
@@ -202,7 +212,7 @@ const ADMIN: FlagList = &["admin", "noscript", "loading", "stale"];
 
 pub const NO_KEYS: KeySpec = (0, 0, 0);
 const ONE: KeySpec = (1, 1, 1);
-pub const ALL: KeySpec = (1, -1, 1);
+const ALL: KeySpec = (1, -1, 1);
 /// Each key is followed by a value.
 const PAIRS: KeySpec = (1, -1, 2);
 

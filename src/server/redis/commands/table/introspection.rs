@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::docs::{self, DOCS};
-use super::table::{COMMANDS, NO_KEYS, find, resolve, subcommands, top_level};
-use super::{Handler, RedisCommand, RespResult, SYNTAX, is, map};
+use super::{COMMANDS, NO_KEYS, find, resolve, subcommands, top_level};
+use crate::server::redis::commands::docs::{self, DOCS};
+use crate::server::redis::commands::{Handler, RedisCommand, RespResult, SYNTAX, is, map};
 use crate::server::redis::glob;
 use crate::server::redis::resp::Resp;
 use crate::server::redis::working_set::WorkingSet;

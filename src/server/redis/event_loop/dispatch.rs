@@ -5,9 +5,9 @@
 
 use bytes::Bytes;
 
-use super::commands::{self, Handler, RespResult};
-use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
-use super::event_loop::RespLoop;
+use super::RespLoop;
+use crate::server::redis::commands::{self, Handler, RespResult};
+use crate::server::redis::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use crate::server::redis::resp::Resp;
 
 impl RespLoop {
