@@ -4,6 +4,9 @@
 //! A command on keys does no I/O: it is a function of its arguments and a [`WorkingSet`]. The keys that it reads are known
 //! beforehand, so the engine can fetch them for a whole batch at once.
 //!
+//! A command on a session, on the connections or on the server is only named here, by a [`LoopCommand`]. The event loop has that
+//! state, and implements it.
+//!
 //! # Caveats
 //! - Every command rejects a key that the store does not allow, such as an empty one.
 //! - In a transaction, `CLIENT`, `HELLO` and `INFO` run before the commands on keys, even if `EXEC` is then aborted.
@@ -12,7 +15,6 @@ mod connection;
 mod docs;
 mod expiry;
 mod scan;
-mod server;
 mod strings;
 mod table;
 #[cfg(test)]
@@ -23,11 +25,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+pub use self::connection::authenticate;
 pub use self::table::DELETE_ALL;
-use super::engine::JobKind;
-use super::event_loop::{RespLoop, ServerInfo};
 use super::keyspace::KeyQuery;
-use super::session::RespSession;
 use super::working_set::WorkingSet;
 use crate::server::redis::resp::Resp;
 use crate::types::{Key, LimitError, database_of, parse_integer};
@@ -48,25 +48,47 @@ pub struct RedisCommand {
 /// The index of the first key (0 if there is none), that of the last (from the end if negative), and the step between keys.
 type KeySpec = (usize, i32, usize);
 
-/// The function that implements a command, by the state that it needs.
+/// The implementation of a command, by the state that it needs.
 #[derive(Clone, Copy, Debug)]
 pub enum Handler {
     /// Runs in the engine, on the keys that the command names. `reads` tells from the arguments if they must be fetched first.
     Keys { reads: fn(&[Bytes]) -> bool, writes: bool, run: KeysFn },
     /// Parses a command that the engine runs on the whole store.
     Store(fn(&[Bytes]) -> Result<StoreCall, String>),
-    /// Reports on the server.
-    Server(fn(&[Bytes], &ServerInfo) -> Resp),
-    /// Reads or changes the client's session. A transaction queues it, unless it `is_immediate`.
-    Session { is_immediate: bool, run: SessionFn },
-    /// Works on the event loop, for the client in the given slot.
-    Loop(fn(&[Bytes], &mut RespLoop, usize) -> RespResult),
-    /// Makes a job for the engine from the session: `EXEC` and `WATCH`. A transaction does not queue it.
-    Job(fn(&[Bytes], &mut RespSession) -> Result<JobKind, String>),
+    /// Runs in the event loop, without the engine.
+    Loop(LoopCommand),
+    /// `EXEC`, which hands the session's transaction to the engine.
+    Exec,
+    /// `WATCH`, for which the engine reads the versions of keys into the session.
+    Watch,
+}
+
+/// A command that the event loop runs by itself.
+#[derive(Clone, Copy, Debug)]
+pub enum LoopCommand {
+    ClientGetName,
+    ClientId,
+    ClientInfo,
+    ClientKill,
+    ClientList,
+    ClientNoEvict,
+    ClientReply,
+    ClientSetName,
+    ConfigGet,
+    ConfigResetStat,
+    ConfigRewrite,
+    ConfigSet,
+    Discard,
+    Hello,
+    Info,
+    Multi,
+    Quit,
+    Reset,
+    Select,
+    Unwatch,
 }
 
 pub type KeysFn = fn(&[Bytes], &mut WorkingSet) -> RespResult;
-type SessionFn = fn(&[Bytes], &mut RespSession) -> RespResult;
 
 /// A reply, or the text of an error reply, which begins with its code (`ERR ..`).
 pub type RespResult = Result<Resp, String>;
@@ -108,7 +130,14 @@ impl RedisCommand {
 
     /// Returns true if the command runs at once even between `MULTI` and `EXEC`.
     pub fn is_immediate(&self) -> bool {
-        matches!(self.handler, Handler::Job(_) | Handler::Session { is_immediate: true, .. })
+        use LoopCommand::{Discard, Multi, Quit, Reset};
+        matches!(self.handler, Handler::Exec | Handler::Watch | Handler::Loop(Discard | Multi | Quit | Reset))
+    }
+
+    /// Returns true if the command is answered from the server's settings and figures.
+    pub fn is_on_server(&self) -> bool {
+        use LoopCommand::{ConfigGet, ConfigRewrite, ConfigSet, Info};
+        matches!(self.handler, Handler::Loop(ConfigGet | ConfigRewrite | ConfigSet | Info))
     }
 
     fn accepts(&self, count: usize) -> bool {
@@ -132,7 +161,7 @@ fn wrong_arity(command: &str) -> String {
 }
 
 /// Returns an argument as text for an error message. As in Redis, a zero byte ends it.
-fn shown(arg: &[u8]) -> String {
+pub fn shown(arg: &[u8]) -> String {
     String::from_utf8_lossy(arg.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
 }
 
@@ -150,26 +179,26 @@ fn parse_key(arg: &[u8]) -> Result<Key, String> {
     })
 }
 
-fn parse_keys(args: &[Bytes]) -> Result<Vec<Key>, String> {
+pub fn parse_keys(args: &[Bytes]) -> Result<Vec<Key>, String> {
     args.iter().map(|arg| parse_key(arg)).collect()
 }
 
 /// Parses a 64-bit integer in canonical form: no plus sign, space or leading zero.
-fn integer(arg: &[u8]) -> Result<i64, &'static str> {
+pub fn integer(arg: &[u8]) -> Result<i64, &'static str> {
     parse_integer(arg).ok_or(NO_INTEGER)
 }
 
 /// Compares an argument with a keyword, ignoring case.
-fn is(arg: &[u8], keyword: &str) -> bool {
+pub fn is(arg: &[u8], keyword: &str) -> bool {
     arg.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
 /// Returns a map reply with these names and values.
-fn map(fields: impl IntoIterator<Item = (&'static str, Resp)>) -> Resp {
+pub fn map(fields: impl IntoIterator<Item = (&'static str, Resp)>) -> Resp {
     Resp::Map(fields.into_iter().map(|(name, value)| (Resp::bulk(name), value)).collect())
 }
 
 /// The usual reply to a command that succeeded.
 pub const OK: Resp = Resp::Simple("OK");
-const SYNTAX: &str = "ERR syntax error";
+pub const SYNTAX: &str = "ERR syntax error";
 const NO_INTEGER: &str = "ERR value is not an integer or out of range";

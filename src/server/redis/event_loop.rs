@@ -2,7 +2,10 @@
 //!
 //! A turn reads at most [`READ_BYTES`] from a client, so one client's flood does not hold up the others.
 
+mod client_commands;
 mod dispatch;
+mod server_commands;
+mod session_commands;
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Write};
@@ -172,13 +175,13 @@ pub struct RespLoop {
     listener: RespListener,
     engine: Box<dyn RedisEngine>,
     clock: MonotonicClock,
-    pub server: ServerInfo,
-    pub connections: Connections,
+    server: ServerInfo,
+    connections: Connections,
     /// The jobs that the engine gets next.
-    pub jobs: Vec<Job>,
+    jobs: Vec<Job>,
     /// The HTTP calls that the engine gets next.
     pub http_calls: Vec<HttpCall>,
-    pub read_buffer: Vec<u8>,
+    read_buffer: Vec<u8>,
     next_client: u64,
     /// The blocking requests of clients that have closed their side, with their deadlines, earliest first.
     half_closed: VecDeque<(Time, ReplyTo)>,
@@ -243,7 +246,7 @@ impl RespLoop {
 
     /// Starts the grace period of a client that has closed its side while it is blocked. The command may run for ever, and
     /// a client that is gone looks the same as one that has only shut down its sending side.
-    pub fn note_half_closed(&mut self, slot: usize) {
+    fn note_half_closed(&mut self, slot: usize) {
         let Connection { input, blocked_on, session, .. } = self.connections.at(slot);
         if input.is_closed
             && let Some(request) = *blocked_on

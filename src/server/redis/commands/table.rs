@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::expiry::{self, EX, EXAT, PX, PXAT};
 use super::{
-    Handler, KeySpec, KeysFn, OK, RedisCommand, SessionFn, StoreCall, connection, integer, parse_keys, scan, server,
-    shown, strings,
+    Handler, KeySpec, KeysFn, LoopCommand, OK, RedisCommand, StoreCall, connection, integer, parse_keys, scan, shown,
+    strings,
 };
 use crate::server::redis::keyspace::KeyQuery;
 use crate::server::redis::resp::Resp;
@@ -18,15 +18,15 @@ pub static COMMANDS: &[RedisCommand] = &[
     changing("append", 3, GROW_FAST, ONE, strings::append),
     plain("auth", -2, CONNECTION, connection::auth),
     plain("client", -2, CONNECTION, introspection::help),
-    on_session("client|getname", 2, CONNECTION, connection::getname),
+    in_loop("client|getname", 2, CONNECTION, LoopCommand::ClientGetName),
     plain("client|help", 2, LOADING, introspection::help),
-    on_session("client|id", 2, CONNECTION, |_, session| Ok(Resp::Integer(session.id as i64))),
-    other("client|info", 2, CONNECTION, Handler::Loop(connection::info)),
-    other("client|kill", -3, ADMIN, Handler::Loop(connection::kill)),
-    other("client|list", -2, ADMIN, Handler::Loop(connection::list)),
-    on_session("client|no-evict", 3, ADMIN, connection::no_evict),
-    on_session("client|reply", 3, CONNECTION, connection::reply),
-    on_session("client|setname", 3, CONNECTION, connection::setname),
+    in_loop("client|id", 2, CONNECTION, LoopCommand::ClientId),
+    in_loop("client|info", 2, CONNECTION, LoopCommand::ClientInfo),
+    in_loop("client|kill", -3, ADMIN, LoopCommand::ClientKill),
+    in_loop("client|list", -2, ADMIN, LoopCommand::ClientList),
+    in_loop("client|no-evict", 3, ADMIN, LoopCommand::ClientNoEvict),
+    in_loop("client|reply", 3, CONNECTION, LoopCommand::ClientReply),
+    in_loop("client|setname", 3, CONNECTION, LoopCommand::ClientSetName),
     plain("cluster", -2, LOADING, |_, _| Err("ERR This instance has cluster support disabled".to_owned())),
     plain("command", -1, LOADING, introspection::info),
     plain("command|count", 2, LOADING, |_, _| Ok(Resp::Integer(top_level().count() as i64))),
@@ -36,18 +36,18 @@ pub static COMMANDS: &[RedisCommand] = &[
     plain("command|info", -2, LOADING, introspection::info),
     plain("command|list", -2, LOADING, introspection::list),
     plain("config", -2, ADMIN, introspection::help),
-    other("config|get", -3, ADMIN, Handler::Server(server::config_get)),
+    in_loop("config|get", -3, ADMIN, LoopCommand::ConfigGet),
     plain("config|help", 2, LOADING, introspection::help),
-    other("config|resetstat", 2, ADMIN, Handler::Loop(server::config_resetstat)),
-    other("config|rewrite", 2, ADMIN, Handler::Server(|_, _| Resp::Error(server::NO_CONFIG_FILE.to_owned()))),
-    other("config|set", -4, ADMIN, Handler::Server(server::config_set)),
+    in_loop("config|resetstat", 2, ADMIN, LoopCommand::ConfigResetStat),
+    in_loop("config|rewrite", 2, ADMIN, LoopCommand::ConfigRewrite),
+    in_loop("config|set", -4, ADMIN, LoopCommand::ConfigSet),
     other("dbsize", 1, READ_FAST, Handler::Store(|_| Ok(StoreCall::Query(KeyQuery::Count)))),
     changing("decr", 2, GROW_FAST, ONE, |args, keys| strings::add(args, keys, -1)),
     changing("decrby", 3, GROW_FAST, ONE, strings::decrby),
     changing("del", -2, WRITE, ALL, strings::del),
-    immediate("discard", 1, connection::discard),
+    in_loop("discard", 1, CONNECTION, LoopCommand::Discard),
     plain("echo", 2, FAST, |args, _| Ok(Resp::Bulk(args[1].clone()))),
-    other("exec", 1, CONNECTION, Handler::Job(connection::exec)),
+    other("exec", 1, CONNECTION, Handler::Exec),
     reading("exists", -2, READ_FAST, ALL, strings::exists),
     changing("expire", -3, WRITE_FAST, ONE, |args, keys| expiry::expire(args, keys, EX)),
     changing("expireat", -3, WRITE_FAST, ONE, |args, keys| expiry::expire(args, keys, EXAT)),
@@ -58,16 +58,16 @@ pub static COMMANDS: &[RedisCommand] = &[
     changing("getdel", 2, WRITE_FAST, ONE, strings::getdel),
     changing("getex", -2, WRITE_FAST, ONE, strings::getex),
     changing("getset", 3, GROW_FAST, ONE, strings::getset),
-    on_session("hello", -1, CONNECTION, connection::hello),
+    in_loop("hello", -1, CONNECTION, LoopCommand::Hello),
     changing("incr", 2, GROW_FAST, ONE, |args, keys| strings::add(args, keys, 1)),
     changing("incrby", 3, GROW_FAST, ONE, |args, keys| strings::add(args, keys, integer(&args[2])?)),
-    other("info", -1, LOADING, Handler::Server(server::info)),
+    in_loop("info", -1, LOADING, LoopCommand::Info),
     other("keys", 2, READ, Handler::Store(scan::keys)),
     other("kvsim", -2, ADMIN, Handler::Store(scan::kvsim)),
     reading("mget", -2, READ_FAST, ALL, strings::mget),
     writing("mset", -3, GROW, PAIRS, strings::mset),
     changing("msetnx", -3, GROW, PAIRS, strings::msetnx),
-    immediate("multi", 1, connection::multi),
+    in_loop("multi", 1, CONNECTION, LoopCommand::Multi),
     changing("persist", 2, WRITE_FAST, ONE, expiry::persist),
     changing("pexpire", -3, WRITE_FAST, ONE, |args, keys| expiry::expire(args, keys, PX)),
     changing("pexpireat", -3, WRITE_FAST, ONE, |args, keys| expiry::expire(args, keys, PXAT)),
@@ -75,11 +75,11 @@ pub static COMMANDS: &[RedisCommand] = &[
     plain("ping", -1, FAST, connection::ping),
     writing("psetex", 4, GROW, ONE, |args, keys| strings::setex(args, keys, PX)),
     reading("pttl", 2, READ_FAST, ONE, |args, keys| expiry::ttl(args, keys, PX)),
-    immediate("quit", -1, connection::quit),
+    in_loop("quit", -1, CONNECTION, LoopCommand::Quit),
     other("randomkey", 1, READ, Handler::Store(|_| Ok(StoreCall::Query(KeyQuery::Random)))),
-    immediate("reset", 1, connection::reset),
+    in_loop("reset", 1, CONNECTION, LoopCommand::Reset),
     other("scan", -2, READ, Handler::Store(scan::scan)),
-    on_session("select", 2, CONNECTION, connection::select),
+    in_loop("select", 2, CONNECTION, LoopCommand::Select),
     RedisCommand { handler: strings::SET, ..writing("set", -3, GROW, ONE, strings::set) },
     writing("setex", 4, GROW, ONE, |args, keys| strings::setex(args, keys, EX)),
     changing("setnx", 3, GROW_FAST, ONE, strings::setnx),
@@ -88,8 +88,8 @@ pub static COMMANDS: &[RedisCommand] = &[
     reading("ttl", 2, READ_FAST, ONE, |args, keys| expiry::ttl(args, keys, EX)),
     reading("type", 2, READ_FAST, ONE, strings::type_of),
     changing("unlink", -2, WRITE_FAST, ALL, strings::del),
-    on_session("unwatch", 1, CONNECTION, connection::unwatch),
-    RedisCommand { keys: ALL, ..other("watch", -2, CONNECTION, Handler::Job(connection::watch)) },
+    in_loop("unwatch", 1, CONNECTION, LoopCommand::Unwatch),
+    RedisCommand { keys: ALL, ..other("watch", -2, CONNECTION, Handler::Watch) },
 ];
 
 /// Deletes keys without reading them. Clients cannot send it: `FLUSHDB` runs it if other databases have keys too.
@@ -186,14 +186,9 @@ const fn other(name: CommandName, arity: i32, flags: FlagList, handler: Handler)
     RedisCommand { name, arity, flags, keys: NO_KEYS, handler }
 }
 
-/// A command on the session, which a transaction queues.
-const fn on_session(name: CommandName, arity: i32, flags: FlagList, run: SessionFn) -> RedisCommand {
-    other(name, arity, flags, Handler::Session { is_immediate: false, run })
-}
-
-/// A command on the session, which a transaction does not queue.
-const fn immediate(name: CommandName, arity: i32, run: SessionFn) -> RedisCommand {
-    other(name, arity, CONNECTION, Handler::Session { is_immediate: true, run })
+/// A command that the event loop runs by itself.
+const fn in_loop(name: CommandName, arity: i32, flags: FlagList, command: LoopCommand) -> RedisCommand {
+    other(name, arity, flags, Handler::Loop(command))
 }
 
 type CommandName = &'static str;

@@ -4,11 +4,8 @@ use super::docs::DOCS;
 use super::scan::kvsim;
 use super::table::COMMANDS;
 use super::*;
-use crate::server::redis::engine::{EngineStats, RedisCall};
-use crate::server::redis::event_loop::RespCounters;
-use crate::server::redis::resp::MAX_WORDS;
-use crate::server::redis::watched_keys::WatchedKeys;
-use crate::types::{Entry, KeyCounts, Time, Version};
+use crate::server::redis::engine::RedisCall;
+use crate::types::{Entry, Time, Version};
 
 /// What the issue names.
 const WANTED: &str = "ping echo set setnx setex psetex get getdel getex getset mset msetnx mget del unlink exists expire \
@@ -253,42 +250,8 @@ fn multi_key_commands_apply_in_order() {
     table.says("mset a 1 b", "ERR wrong number of arguments for 'mset' command");
 }
 
-/// A server without keys.
-fn server() -> ServerInfo {
-    let facts = EngineStats {
-        mode: "fast",
-        nodes: 5,
-        nodes_up: 5,
-        failure: None,
-        copies: 3,
-        databases: KeyCounts::default(),
-        log_bytes: 0,
-        is_on_disk: false,
-        lag: Time(0),
-    };
-    ServerInfo {
-        address: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
-        max_clients: 1,
-        max_value: MAX_VALUE,
-        now: Time(0),
-        clients: 1,
-        counters: RespCounters::default(),
-        engine: facts,
-    }
-}
-
 #[test]
-fn config_appendonly_reflects_persistence() {
-    let mut server = server();
-    for (is_on_disk, told) in [(false, "no"), (true, "yes")] {
-        server.engine.is_on_disk = is_on_disk;
-        let pair = (Resp::bulk("appendonly"), Resp::bulk(told));
-        assert_eq!(server::config_get(&words("config get appendonly"), &server), Resp::Map(vec![pair]));
-    }
-}
-
-#[test]
-fn patterns_and_watched_keys_are_limited() {
+fn patterns_are_limited() {
     let call = |line: String| match look_up(&words(&line), None).unwrap().handler {
         Handler::Store(read) => read(&words(&line)).err().unwrap_or_default(),
         _ => panic!("{line}"),
@@ -297,12 +260,6 @@ fn patterns_and_watched_keys_are_limited() {
     for line in ["keys", "scan 0 match"] {
         assert_eq!(call(format!("{line} {}", "*".repeat(4_097))), "ERR the pattern is too long");
     }
-    let mut session = RespSession::default();
-    let (watched_keys, key) = (WatchedKeys::default(), Key::new("k").unwrap());
-    session.watched.replace((2..MAX_WORDS).map(|_| watched_keys.watch(&key, None)).collect());
-    assert!(matches!(connection::watch(&words("watch a"), &mut session), Ok(JobKind::Watch { .. })));
-    let refused = connection::watch(&words("watch a b"), &mut session);
-    assert!(refused.is_err());
 }
 
 /// An entry can expire between the read from the store and the batch that uses it.

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
-use super::RespLoop;
-use crate::server::redis::commands::{self, Handler, RespResult};
+use super::{RespLoop, client_commands, server_commands, session_commands};
+use crate::server::redis::commands::{self, Handler, LoopCommand, RespResult};
 use crate::server::redis::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use crate::server::redis::resp::Resp;
 
@@ -88,20 +88,22 @@ impl RespLoop {
             return;
         }
         // Commands on the server or on the whole store must see the effects of the client's earlier requests.
-        if matches!(call.command.handler, Handler::Server(_) | Handler::Store(_)) && connection.replies.pending() > 1 {
+        if (call.command.is_on_server() || call.store.is_some()) && connection.replies.pending() > 1 {
             connection.deferred = Some((reply_to, call));
             return;
         }
 
         call.select(connection.session.database);
         let result = match call.command.handler {
-            Handler::Job(prepare) => match prepare(&call.args, &mut connection.session) {
+            Handler::Keys { .. } | Handler::Store(_) => return self.begin_call(reply_to, call),
+            Handler::Loop(command) => self.run_in_loop(reply_to.slot, command, &call.args),
+            Handler::Exec => match session_commands::exec(&mut connection.session) {
                 Ok(kind) => return self.begin_watch_or_exec(reply_to, kind),
                 Err(error) => Err(error),
             },
-            _ => match self.run_in_loop(reply_to.slot, &call) {
-                Some(result) => result,
-                None => return self.begin_call(reply_to, call),
+            Handler::Watch => match session_commands::watch(&call.args, &mut connection.session) {
+                Ok(kind) => return self.begin_watch_or_exec(reply_to, kind),
+                Err(error) => Err(error),
             },
         };
 
@@ -112,14 +114,31 @@ impl RespLoop {
         connection.reply(reply_to.request, result.unwrap_or_else(Resp::Error));
     }
 
-    /// Runs a command that does not need the engine. Returns `None` for any other.
-    fn run_in_loop(&mut self, slot: usize, call: &RedisCall) -> Option<RespResult> {
-        Some(match call.command.handler {
-            Handler::Server(run) => Ok(run(&call.args, self.server_info())),
-            Handler::Session { run, .. } => run(&call.args, &mut self.connections.at(slot).session),
-            Handler::Loop(run) => run(&call.args, self, slot),
-            Handler::Keys { .. } | Handler::Store(_) | Handler::Job(_) => return None,
-        })
+    /// Runs a command that does not need the engine, for the client in `slot`.
+    fn run_in_loop(&mut self, slot: usize, command: LoopCommand, args: &[Bytes]) -> RespResult {
+        let session = &mut self.connections.at(slot).session;
+        match command {
+            LoopCommand::ClientGetName => session_commands::getname(session),
+            LoopCommand::ClientId => Ok(Resp::Integer(session.id as i64)),
+            LoopCommand::ClientInfo => client_commands::info(self, slot),
+            LoopCommand::ClientKill => client_commands::kill(args, self, slot),
+            LoopCommand::ClientList => client_commands::list(args, self),
+            LoopCommand::ClientNoEvict => session_commands::no_evict(args),
+            LoopCommand::ClientReply => session_commands::reply(args, session),
+            LoopCommand::ClientSetName => session_commands::setname(args, session),
+            LoopCommand::ConfigGet => Ok(server_commands::config_get(args, self.server_info())),
+            LoopCommand::ConfigResetStat => server_commands::config_resetstat(&mut self.server),
+            LoopCommand::ConfigRewrite => Ok(Resp::Error(server_commands::NO_CONFIG_FILE.to_owned())),
+            LoopCommand::ConfigSet => Ok(server_commands::config_set(args, self.server_info())),
+            LoopCommand::Discard => session_commands::discard(session),
+            LoopCommand::Hello => session_commands::hello(args, session),
+            LoopCommand::Info => Ok(server_commands::info(args, self.server_info())),
+            LoopCommand::Multi => session_commands::multi(session),
+            LoopCommand::Quit => session_commands::quit(session),
+            LoopCommand::Reset => session_commands::reset(session),
+            LoopCommand::Select => session_commands::select(args, session),
+            LoopCommand::Unwatch => session_commands::unwatch(session),
+        }
     }
 
     fn begin_call(&mut self, reply_to: ReplyTo, call: RedisCall) {
@@ -141,7 +160,8 @@ impl RespLoop {
             for step in steps {
                 let TxStep::Call(call) = step else { continue };
                 call.select(self.connections.at(slot).session.database);
-                if let Some(result) = self.run_in_loop(slot, call) {
+                if let Handler::Loop(command) = call.command.handler {
+                    let result = self.run_in_loop(slot, command, &call.args);
                     *step = TxStep::Ready(result.unwrap_or_else(Resp::Error));
                 }
             }

@@ -88,7 +88,7 @@ fn category(command: &RedisCommand) -> &'static str {
     match command.handler {
         Handler::Keys { .. } if command.keys != NO_KEYS => "@string",
         Handler::Store(_) => "@keyspace",
-        Handler::Server(_) => "@admin",
+        Handler::Loop(_) if command.is_on_server() => "@admin",
         _ => "@connection",
     }
 }

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 
-use super::{OK, RespResult, SYNTAX, is, map, shown};
-use crate::server::redis::event_loop::{RespCounters, RespLoop, ServerInfo};
+use super::{RespCounters, ServerInfo};
+use crate::server::redis::commands::{OK, RespResult, SYNTAX, is, map, shown};
 use crate::server::redis::glob;
 use crate::server::redis::resp::Resp;
 use crate::types::{DATABASES, KeyCount, Time};
@@ -105,8 +105,8 @@ fn settings(server: &ServerInfo) -> [(&'static str, String); 10] {
     ]
 }
 
-pub fn config_resetstat(_: &[Bytes], event_loop: &mut RespLoop, _: usize) -> RespResult {
-    event_loop.server.counters = RespCounters::default();
+pub fn config_resetstat(server: &mut ServerInfo) -> RespResult {
+    server.counters = RespCounters::default();
     Ok(OK)
 }
 
@@ -114,3 +114,44 @@ pub const NO_CONFIG_FILE: &str = "ERR The server is running without a config fil
 /// The Redis version whose commands, options and errors this server imitates. Clients choose features by it.
 pub const REDIS_VERSION: &str = "7.0.15";
 const SECONDS_PER_DAY: u64 = 86_400;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::redis::engine::EngineStats;
+    use crate::types::KeyCounts;
+
+    /// A server without keys.
+    fn server() -> ServerInfo {
+        let facts = EngineStats {
+            mode: "fast",
+            nodes: 5,
+            nodes_up: 5,
+            failure: None,
+            copies: 3,
+            databases: KeyCounts::default(),
+            log_bytes: 0,
+            is_on_disk: false,
+            lag: Time(0),
+        };
+        ServerInfo {
+            address: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
+            max_clients: 1,
+            max_value: 100,
+            now: Time(0),
+            clients: 1,
+            counters: RespCounters::default(),
+            engine: facts,
+        }
+    }
+
+    #[test]
+    fn config_appendonly_reflects_persistence() {
+        let mut server = server();
+        for (is_on_disk, told) in [(false, "no"), (true, "yes")] {
+            server.engine.is_on_disk = is_on_disk;
+            let pair = (Resp::bulk("appendonly"), Resp::bulk(told));
+            assert_eq!(config_get(&["config", "get", "appendonly"].map(Bytes::from), &server), Resp::Map(vec![pair]));
+        }
+    }
+}
