@@ -1,7 +1,8 @@
 //! A persistent connection to another node's HTTP server, over which batches of frames are posted one after the other.
 //!
 //! A batch goes out in one write, and its answer mostly comes in one read. `ureq` would need ten system calls: it
-//! writes the head apart from the body, which wakes the peer twice, sets its timeouts anew and probes the connection.
+//! writes the head apart from the body, which wakes the peer twice, sets its timeouts anew and probes the connection. Even over a
+//! socket that avoids these calls it took about twice the processor time for a small batch. All other requests use `ureq`.
 //!
 //! Only the status of an answer is read. After any other than 204 the next batch gets a new connection.
 
