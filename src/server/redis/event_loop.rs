@@ -1,6 +1,11 @@
 //! The event loop. In each turn its one thread reads the requests of all clients, lets the engine work, and sends the replies.
 //!
 //! A turn reads at most [`READ_BYTES`] from a client, so one client's flood does not hold up the others.
+//!
+//! The loop is on `mio`, not on tokio. A task for each client would still need one shared table of all connections, for the
+//! memory limit and for `CLIENT KILL`, and a task that gathers the jobs into batches. In a model of both that only answers
+//! `OK`, tokio took about 7% more processor time. Its timer also woke up to a millisecond later, and that timer would pace
+//! the `realtime` engine.
 
 mod client_commands;
 mod dispatch;
