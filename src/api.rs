@@ -26,6 +26,10 @@ pub(crate) mod summary;
 
 pub use error::Error;
 
+pub use crate::node::NodeOutage;
+pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
+pub use crate::protocol::ring_change::RepairStats;
+pub use crate::storage::StorageError;
 pub use crate::types::{Diagnostic, ErrorCode};
 
 #[cfg(feature = "cli")]

@@ -119,7 +119,7 @@ mod types;
 pub use {
     embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats},
     storage::log::SyncPolicy,
-    types::{Key, Level, NodeId, Time, Token, Version},
+    types::{Epoch, Key, Level, Levels, LimitError, NodeId, Replicas, Time, Token, TokenRange, Value, Version},
 };
 
 /// The README's example is run with those of this documentation; the guide's are in [`guide`].

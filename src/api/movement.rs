@@ -243,7 +243,7 @@ type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
 
 impl RingPlan {
     /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys. O(keys).
-    pub fn of(
+    pub(crate) fn of(
         topology: &Topology,
         change: &Change,
         stored: &StoredKeys,
@@ -349,7 +349,7 @@ pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool)
 
 impl PairReport {
     /// Lists the data that each donor sent to each receiver, with the nodes' labels.
-    pub fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
+    pub(crate) fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
         let mut reports = Vec::new();
         for (&(from, to), pair) in &moved.pairs {
             reports.push(PairReport { from: label(from), to: label(to), keys: pair.keys, bytes: pair.bytes });
@@ -360,7 +360,7 @@ impl PairReport {
 
 impl RepairReport {
     /// Reports a completed repair, with the nodes' labels.
-    pub fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+    pub(crate) fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
         let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
         RepairReport { pairs, left_out, compared: moved.compared, took }

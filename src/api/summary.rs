@@ -23,7 +23,7 @@ pub struct StoredKeys {
 
 impl StatsReport {
     /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
-    pub fn of(
+    pub(crate) fn of(
         nodes: impl Iterator<Item = (NodeId, NodeReport)>,
         stored: &StoredKeys,
         ring: &Ring,
@@ -68,7 +68,7 @@ impl StatsReport {
 
 impl NodeReport {
     /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
-    pub fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+    pub(crate) fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         NodeReport {
             id,
@@ -85,7 +85,7 @@ impl NodeReport {
 
 impl ReplicaCopy {
     /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica cannot be read.
-    pub fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+    pub(crate) fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
         let state = match &found {
             None => CopyState::Unknown,
             Some(None) => CopyState::Missing,
@@ -102,7 +102,7 @@ impl ReplicaCopy {
 
 impl StatusReport {
     /// Reports a node as `nodetool status` does.
-    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+    pub(crate) fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
         StatusReport {
             vitality: if node.state == "down" { NodeStatus::Down } else { NodeStatus::Up },
             phase: match node.state {
@@ -123,7 +123,7 @@ impl StatusReport {
 
 impl RingReport {
     /// Reports the ring of these members. O(tokens).
-    pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
+    pub(crate) fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
         let as_primary = primary_shares(ring);
         let as_replica = shares(ring, usize::MAX);
         let owners = members.iter().map(|member| {
@@ -144,7 +144,7 @@ impl RingReport {
 
 impl Placement {
     /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
-    pub fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
+    pub(crate) fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
         // The ring is a circle: a key behind the last token belongs to the first.
         let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
