@@ -4,7 +4,7 @@
 
 #![expect(clippy::expect_used, reason = "a checker that cannot read the tree must say so")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -54,6 +54,34 @@ fn wrong_imports_are_found() {
     assert_eq!(count("src/remote.rs", "use crate::{api, cluster};"), 1);
     assert_eq!(count("src/node.rs", "use std::sync::Mutex;"), 1);
     assert_eq!(count("src/node/tests.rs", "use std::sync::Mutex;"), 0);
+}
+
+/// A file may use the items that its parent defines. An item that the parent only passes on counts as its sibling's.
+#[test]
+fn siblings_import_in_one_direction() {
+    let mut cycles = sibling_cycles(&sources("src"));
+    // The simulated world still calls its checkers and recorders, which look at it in turn.
+    let is_in_cluster = |module: &str| module.rsplit_once("::").is_some_and(|(parent, _)| parent == "crate::cluster");
+    cycles.retain(|import| !import.split(" imports ").all(is_in_cluster));
+    assert!(cycles.is_empty(), "these imports form cycles:\n{}\n", cycles.join("\n"));
+}
+
+#[test]
+fn sibling_cycles_are_found() {
+    let count = |import: &str| {
+        let files = [
+            ("src/m.rs", "pub use a::{A, B};\npub struct Own;"),
+            ("src/m/a.rs", "use super::b::Item;"),
+            ("src/m/b.rs", "use crate::m::{Own, c};"),
+            ("src/m/c/part.rs", import),
+        ];
+        sibling_cycles(&files.map(|(path, text)| (path.to_owned(), text.to_owned()))).len()
+    };
+    assert_eq!(count("use crate::m::Own; // See crate::m::a."), 0);
+    assert_eq!(count("mod tests {\n    use crate::m::a;\n}"), 0);
+    assert_eq!(count("let item = super::super::b::item();"), 2);
+    assert_eq!(count("use crate::m::a::A;"), 3);
+    assert_eq!(count("use crate::m::{\n    Own,\n    B,\n};"), 3);
 }
 
 /// Cargo does not look for tests by itself here, so a new file could lie in `tests` and never run.
@@ -107,6 +135,66 @@ fn wrong_imports(path: &str, text: &str) -> Vec<String> {
         }
     }
     wrong
+}
+
+/// Describes the imports between sibling modules that lie on a cycle, or between two cycles.
+fn sibling_cycles(files: &[(String, String)]) -> Vec<String> {
+    let modules: BTreeMap<String, String> = files
+        .iter()
+        .filter(|(path, _)| !path.contains("test"))
+        .map(|(path, text)| (path.trim_end_matches(".rs").replacen("src", "crate", 1).replace('/', "::"), code(text)))
+        .collect();
+
+    let mut imports = BTreeSet::new();
+    for (module, code) in &modules {
+        // A file's imports count for its own module, and for each module that contains it.
+        let mut child = module.as_str();
+        let mut relative = String::new();
+        while let Some((parent, _)) = child.rsplit_once("::") {
+            relative.push_str("super::");
+            let code = code.replace(&format!(" {relative}"), &format!(" {parent}::"));
+            for name in code.split(&format!("{parent}::")).skip(1).flat_map(imported_names) {
+                let mut sibling = format!("{parent}::{name}");
+                if !modules.contains_key(&sibling)
+                    && let Some(source) = modules.get(parent).and_then(|code| source_of(name, code))
+                {
+                    sibling = format!("{parent}::{source}");
+                }
+                if sibling != child {
+                    imports.insert((child, sibling));
+                }
+            }
+            child = parent;
+        }
+    }
+
+    // An import is on no cycle if nothing leads to it, or nothing leads on from it.
+    loop {
+        let before = imports.clone();
+        imports.retain(|(from, to)| before.iter().any(|i| i.1 == *from) && before.iter().any(|i| i.0 == to));
+        if imports == before {
+            return imports.iter().map(|(from, to)| format!("{from} imports {to}")).collect();
+        }
+    }
+}
+
+/// Returns a file without its comments and its tests.
+fn code(text: &str) -> String {
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    lines.map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the names that the rest of a path begins with: `a` for `a::B`, and `a` and `C` for `{a::B, C};`.
+fn imported_names(rest: &str) -> Vec<&str> {
+    let Some(list) = rest.strip_prefix('{') else { return vec![first_name(rest)] };
+    let list = list.split(';').next().unwrap_or_default();
+    list.split(',').map(|item| first_name(item.trim_start())).collect()
+}
+
+/// Returns the module from which `code` imports `name`: `a` for `pub use a::{B, name};`.
+fn source_of<'a>(name: &str, code: &'a str) -> Option<&'a str> {
+    let mut paths = code.split("use ").skip(1).filter_map(|path| path.trim_start_matches("self::").split_once("::"));
+    paths.find(|(_, rest)| imported_names(rest).contains(&name)).map(|(module, _)| module)
 }
 
 /// Returns the row of a module, counted from the top.
