@@ -117,6 +117,17 @@ fn moved_nodes_find_each_other() {
     assert_eq!(get(moved[1], "key").as_deref(), Some("newer"));
 }
 
+#[test]
+fn ephemeral_node_says_its_data_is_gone() {
+    let mut world = World::new();
+    let node = Node::new();
+    world.start(node, &["--ephemeral"]);
+    world.await_ready(node);
+    world.terminate(node);
+    world.says(node, "its data was in memory, and is gone");
+    world.await_exit(node);
+}
+
 /// Both nodes have moved, so only `--join` can bring them together. The contact starts second.
 #[test]
 fn join_retries_unreachable_contact() {

@@ -114,7 +114,6 @@ struct ProcessState {
 pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let port = settings.flags.port;
     let print = settings.print;
-    let place = settings.place();
     let failed = |error| NodeError::Port(port, error);
     print(&format!("Starting Node on Port {port}..."));
 
@@ -137,11 +136,13 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
         exit = serve(settings, &runtime, &state, true)?;
     }
 
-    if exit == NodeExit::Left {
-        print(&format!("the node has left its cluster and is exiting; remove {place} to use it for a new node"));
-    } else {
-        print(&format!("the log is synced in {place}"));
-    }
+    let left = "the node has left its cluster and is exiting";
+    print(&match (exit, &settings.data_dir) {
+        (NodeExit::Left, Some(path)) => format!("{left}; remove {} to use it for a new node", path.display()),
+        (NodeExit::Left, None) => left.to_owned(),
+        (_, Some(path)) => format!("the log is synced in {}", path.display()),
+        (_, None) => "the node has stopped; its data was in memory, and is gone".to_owned(),
+    });
     Ok(())
 }
 
