@@ -35,7 +35,6 @@ mod world;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
@@ -45,7 +44,7 @@ pub(crate) use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
 pub use workload::MAX_CLIENTS;
-pub use world::World;
+use world::World;
 pub(crate) use world::delays;
 pub use world::faults::{Trap, TrapEffect};
 
@@ -248,14 +247,6 @@ pub struct Cluster {
     refusals: u64,
 }
 
-impl Deref for Cluster {
-    type Target = World;
-
-    fn deref(&self) -> &World {
-        &self.world
-    }
-}
-
 impl Cluster {
     /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it holds none.
     ///
@@ -306,7 +297,7 @@ impl Cluster {
             // This session may be killed. The marks must show already that a copy from before it is old.
             cluster.save_marks();
         }
-        report.notes.extend(cluster.dir.directory.finish_recovery());
+        report.notes.extend(cluster.world.dir.directory.finish_recovery());
         Ok((cluster, report))
     }
 
@@ -330,14 +321,14 @@ impl Cluster {
     pub fn step(&mut self) -> bool {
         self.record(Recorder::before_event);
         let Some((at, event)) = self.queue.pop() else { return false };
-        self.world.now = self.now.max(at);
+        self.world.now = self.world.now.max(at);
 
         // The link is checked on arrival, so a partition also loses the messages that were already under way.
         if let SimEvent::Arrive { envelope, number, .. } = &event
-            && self.network.is_cut(envelope.from, envelope.to)
+            && self.world.network.is_cut(envelope.from, envelope.to)
         {
             self.lose_message(envelope, *number, "cut");
-        } else if self.faults.delays(&event) {
+        } else if self.world.faults.delays(&event) {
             self.defer(event);
         } else {
             self.play(event);
@@ -353,7 +344,7 @@ impl Cluster {
 
     /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event.
     pub(crate) fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
-        let end = self.now.plus(duration);
+        let end = self.world.now.plus(duration);
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
         while self.has_event_by(until) {
             if self.is_interrupted() {
@@ -361,7 +352,7 @@ impl Cluster {
                 return;
             }
             self.step();
-            progress(self.now);
+            progress(self.world.now);
         }
 
         // No event is left before `until`, but the clock has yet to get there.
@@ -392,7 +383,7 @@ impl Cluster {
         let poll = polls.replace(polls.get() + 1);
         let is_planned = planned.is_some_and(|planned| match planned {
             ReplayPoint::Poll(at) => poll >= at,
-            ReplayPoint::Time(at) => self.now >= at,
+            ReplayPoint::Time(at) => self.world.now >= at,
         });
 
         let stops = is_planned || self.interrupt_flag.load(Ordering::Relaxed);
@@ -430,7 +421,7 @@ impl Cluster {
     fn play(&mut self, event: SimEvent) {
         // Playing consumes the event and changes the agent, so the checkers' input is taken first.
         let watched = match event.node() {
-            Some(node) if self.is_watched() => Some((node, self.involves_agent(&event))),
+            Some(node) if self.is_watched() => Some((node, self.world.involves_agent(&event))),
             _ => None,
         };
 
@@ -441,7 +432,9 @@ impl Cluster {
             SimEvent::ScheduledKill { node } => self.on_scheduled_kill(node),
             SimEvent::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
             // The node may have been started or removed meanwhile, and its disk may fail.
-            SimEvent::Reboot { node } => drop(self.start_admin(AdminCommand::Restart { label: self.label(node) })),
+            SimEvent::Reboot { node } => {
+                drop(self.start_admin(AdminCommand::Restart { label: self.world.label(node) }))
+            }
             SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn => {

@@ -173,16 +173,16 @@ impl Cluster {
     pub(crate) fn start_admin(&mut self, command: AdminCommand) -> Result<AdminJob, Error> {
         // A restart stays possible on full disks, because only a restart makes a stopped log take writes again.
         if !matches!(command, AdminCommand::Restart { .. }) {
-            self.check_room()?;
+            self.world.check_room()?;
         }
 
         let mut state = AdminState::Queued;
         let mut end = None;
         let work = match command {
             AdminCommand::AddNode { label, weight, via } => {
-                let contact = via.map(|via| self.find_coordinator(&via)).transpose()?;
+                let contact = via.map(|via| self.world.find_coordinator(&via)).transpose()?;
                 let member = self.joiner(&label, weight)?;
-                if self.topology.nodes().is_empty() {
+                if self.world.topology.nodes().is_empty() {
                     end = Some(ChangeEnd::Members(Ok(self.add_first_node(member)?)));
                     state = AdminState::Running;
                 }
@@ -191,7 +191,7 @@ impl Cluster {
             AdminCommand::RemoveNodes { labels, force } => {
                 let (nodes, change) = self.removal(&labels, force)?;
                 // Without a majority of the voters, no leader can be elected to run the removal.
-                if matches!(change, Change::ForceRemove(_)) && !self.missing_voters().is_empty() {
+                if matches!(change, Change::ForceRemove(_)) && !self.world.missing_voters().is_empty() {
                     self.check_survivors(&nodes)?;
                     self.appoint_voters()?;
                     state = AdminState::Electing;
@@ -202,9 +202,10 @@ impl Cluster {
                 let (id, report) = self.restart_process(&label)?;
                 self.tell_of_appointment(id);
 
-                let is_current = self.topology_at(id).is_some_and(|own| own.epoch() >= self.topology.epoch());
-                let is_voter = self.topology.record().voters.contains(&id);
-                if (self.nodes.len() == 1 && !(is_current && is_voter)) || self.has_forgotten_join(id) {
+                let is_current =
+                    self.world.topology_at(id).is_some_and(|own| own.epoch() >= self.world.topology.epoch());
+                let is_voter = self.world.topology.record().voters.contains(&id);
+                if (self.world.nodes.len() == 1 && !(is_current && is_voter)) || self.has_forgotten_join(id) {
                     // No other node is left to tell it the topology or to make it a voter.
                     self.appoint_voters()?;
                     state = AdminState::Electing;
@@ -213,14 +214,14 @@ impl Cluster {
             }
             AdminCommand::Repair => {
                 self.check_ready()?;
-                if self.nodes.is_empty() {
+                if self.world.nodes.is_empty() {
                     return Err(Error::NoNodes);
                 }
                 AdminWork::Repair
             }
             AdminCommand::ClearData => {
                 self.check_ready()?;
-                if self.nodes.is_empty() {
+                if self.world.nodes.is_empty() {
                     // An empty cluster has no data to delete, and no leader to ask.
                     end = Some(ChangeEnd::Data(ChangeOutcome::Complete(TransferStats::default())));
                     state = AdminState::Running;
@@ -229,19 +230,26 @@ impl Cluster {
             }
         };
 
-        Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now, submitted: None, end })
+        Ok(AdminJob {
+            work,
+            state,
+            timer: WaitTimer::new(self.world.now),
+            started: self.world.now,
+            submitted: None,
+            end,
+        })
     }
 
     /// Returns true if `id` is the only member, and damage that looked like a torn tail took a join that it had committed.
     ///
     /// The node cannot know that, and would commit another topology under the same epoch.
     fn has_forgotten_join(&self, id: NodeId) -> bool {
-        let (Some(host), Some(agent)) = (self.nodes.get(&id), self.agent(id)) else { return false };
+        let (Some(host), Some(agent)) = (self.world.nodes.get(&id), self.world.agent(id)) else { return false };
         let election = agent.election();
         let accepted = election.hard_state().accepted.as_ref().map(|accepted| accepted.topology.epoch());
         let newest = accepted.unwrap_or_default().max(election.committed().epoch());
-        let is_only_member = matches!(self.ring_members(), [member] if member.id == id);
-        host.has_lost_unnoticed && is_only_member && newest < self.topology.epoch()
+        let is_only_member = matches!(self.world.ring_members(), [member] if member.id == id);
+        host.has_lost_unnoticed && is_only_member && newest < self.world.topology.epoch()
     }
 
     /// Advances a job, and returns its result once it is done.
@@ -271,14 +279,14 @@ impl Cluster {
             (ChangeEnd::Members(result), _) => result.map(AdminResult::Removed),
             (ChangeEnd::Data(ChangeOutcome::Complete(_)), AdminWork::Clear { keys }) => Ok(AdminResult::Cleared(*keys)),
             (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), AdminWork::Clear { .. }) => {
-                Err(Error::ChangeAborted { label: self.label(silent) })
+                Err(Error::ChangeAborted { label: self.world.label(silent) })
             }
             (ChangeEnd::Data(ChangeOutcome::Complete(moved)), _) => {
-                let report = RepairReport::of(&moved, |node| self.label(node), self.now.since(job.started));
+                let report = RepairReport::of(&moved, |node| self.world.label(node), self.world.now.since(job.started));
                 Ok(AdminResult::Repaired(report))
             }
             (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), _) => {
-                Err(Error::NodeDown { label: self.label(silent) })
+                Err(Error::NodeDown { label: self.world.label(silent) })
             }
         })
     }
@@ -288,13 +296,13 @@ impl Cluster {
         if job.state == AdminState::Electing {
             ready!(self.poll_leader(job.timer.since))?;
             job.state = AdminState::Queued;
-            job.timer = WaitTimer::new(self.now);
+            job.timer = WaitTimer::new(self.world.now);
         }
 
         if job.state == AdminState::Queued {
             job.submitted = ready!(self.poll_submit(&mut job.work, &mut job.timer))?;
             job.state = AdminState::Running;
-            job.timer = WaitTimer::new(self.now);
+            job.timer = WaitTimer::new(self.world.now);
         }
         Poll::Ready(Ok(()))
     }
@@ -317,9 +325,9 @@ impl Cluster {
                 let member = self.joiner(label, *weight)?;
 
                 // The named contact may have left meanwhile. Then a serving node replaces it.
-                let contact = contact.filter(|contact| self.nodes.contains_key(contact));
-                let serving = self.ids_where(|_, host| host.is_serving());
-                let contact = contact.or_else(|| serving.into_iter().find(|node| !self.is_known_to_hang(*node)));
+                let contact = contact.filter(|contact| self.world.nodes.contains_key(contact));
+                let serving = self.world.ids_where(|_, host| host.is_serving());
+                let contact = contact.or_else(|| serving.into_iter().find(|node| !self.world.is_known_to_hang(*node)));
 
                 self.create_node(&member, self.empty_topology(), contact)?;
                 (leader, ChangeKind::Add, Change::Add(member))
@@ -328,16 +336,16 @@ impl Cluster {
                 let leader = ready!(self.poll_idle_leader(timer))?;
                 let (nodes, change) = self.removal(labels, *force)?;
                 for node in nodes {
-                    self.note(self.event_at(node, "remove"));
+                    self.note(self.world.event_at(node, "remove"));
                 }
                 (leader, ChangeKind::Remove { is_forced: matches!(change, Change::ForceRemove(_)) }, change)
             }
             AdminWork::Clear { keys } => {
                 let leader = ready!(self.poll_idle_leader(timer))?;
-                *keys = self.count();
+                *keys = self.world.count();
 
                 // The version of the clearing must be above every version issued so far.
-                let newest = self.newest;
+                let newest = self.world.newest;
                 let before = self.with_node(leader, |node, now| node.version(&Now { newest, ..*now }));
                 let before = before.ok_or_else(|| self.no_leader())?;
                 (leader, ChangeKind::Clear(before), Change::Clear(before))
@@ -350,26 +358,26 @@ impl Cluster {
 
     /// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
     pub(super) fn poll_leader(&self, since: Time) -> Poll<Result<NodeId, Error>> {
-        match self.ready_leader() {
+        match self.world.ready_leader() {
             Some(leader) => Poll::Ready(Ok(leader)),
-            None if self.missing_voters().is_empty() && self.may_wait(since) => Poll::Pending,
+            None if self.world.missing_voters().is_empty() && self.may_wait(since) => Poll::Pending,
             None => Poll::Ready(Err(self.no_leader())),
         }
     }
 
     /// Waits for a leader that runs no change. Returns E301 if the running change does not end in time.
     fn poll_idle_leader(&mut self, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
-        if self.nodes.is_empty() {
+        if self.world.nodes.is_empty() {
             return Poll::Ready(Err(Error::NoNodes));
         }
 
-        let leaderless_since = *timer.leaderless_since.get_or_insert(self.now);
+        let leaderless_since = *timer.leaderless_since.get_or_insert(self.world.now);
         let leader = ready!(self.poll_leader(leaderless_since))?;
         timer.leaderless_since = None;
 
         // The change of an earlier job goes first.
         self.retry_change();
-        if self.has_no_change() && self.is_idle(leader) {
+        if self.has_no_change() && self.world.is_idle(leader) {
             return Poll::Ready(Ok(leader));
         }
 
@@ -382,7 +390,7 @@ impl Cluster {
 
     fn may_wait(&self, since: Time) -> bool {
         // With an empty event queue nothing can change any more, and `run_until` would panic.
-        self.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.queue.next_at().is_some()
+        self.world.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.queue.next_at().is_some()
     }
 
     /// Waits until the leader's work `is_over`, or returns the reason why it will not be.
@@ -398,14 +406,14 @@ impl Cluster {
 
         // The wait for a leader counts from the last time that one ran a change.
         // Otherwise a long change would time out as soon as it lost its leader.
-        if self.ready_leader().is_some() && self.ring_change().is_some() {
-            timer.last_led = self.now;
-        } else if self.now.since(timer.last_led) > LEADER_TIMEOUT || !self.missing_voters().is_empty() {
+        if self.world.ready_leader().is_some() && self.ring_change().is_some() {
+            timer.last_led = self.world.now;
+        } else if self.world.now.since(timer.last_led) > LEADER_TIMEOUT || !self.world.missing_voters().is_empty() {
             return Poll::Ready(Err(self.no_leader()));
         }
 
         let is_clear = matches!(self.changes.running_kind(), Some(ChangeKind::Clear(_)));
-        if self.now.since(timer.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear) {
+        if self.world.now.since(timer.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear) {
             return Poll::Ready(Err(Error::ChangeUnfinished { percent: self.change_percent() }));
         }
         Poll::Pending
@@ -423,17 +431,17 @@ impl Cluster {
         self.remove_former_members();
 
         let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
-        Ok(self.move_report(&tracker, &TransferStats::default(), &[], self.now))
+        Ok(self.move_report(&tracker, &TransferStats::default(), &[], self.world.now))
     }
 
     /// Returns the member that `label` would become, or the reason why it cannot join now.
     pub(super) fn joiner(&self, label: &str, weight: f64) -> Result<Member, Error> {
         check_label(label)?;
-        let member = node::admission(&self.topology, label, self.vnodes(weight)?)
-            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        let member = node::admission(&self.world.topology, label, self.vnodes(weight)?)
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.world.label(node)))?;
 
         // A node that is joining or has just left is no member, but its directory has that name.
-        if let Some(twin) = self.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+        if let Some(twin) = self.world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
             return Err(Error::NodeExists { label: twin.label.to_string() });
         }
 
@@ -444,20 +452,21 @@ impl Cluster {
     /// Returns the number of tokens for `weight`, or E401 if it is 0 or too large.
     pub(super) fn vnodes(&self, weight: f64) -> Result<u16, Error> {
         // The cast saturates, and turns NaN into 0.
-        let given = (weight * f64::from(self.config.vnodes)).round() as usize;
+        let given = (weight * f64::from(self.world.config.vnodes)).round() as usize;
         let error = Error::Setting { setting: "weight times vnodes", given, least: 1, most: MAX_VNODES.into() };
         u16::try_from(given).ok().filter(|tokens| (1..=MAX_VNODES).contains(tokens)).ok_or(error)
     }
 
     /// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
     pub(super) fn removal(&self, labels: &[impl AsRef<str>], force: bool) -> Result<(BTreeSet<NodeId>, Change), Error> {
-        let nodes = labels.iter().map(|label| self.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+        let nodes = labels.iter().map(|label| self.world.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
         self.check_no_change()?;
 
         let first = *nodes.first().ok_or(Error::NoNodes)?;
-        let health = |id| self.health_of(id);
-        let change = node::removal(&self.topology, &nodes, force, &health, || self.live_keys(first).len() as u64)
-            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        let health = |id| self.world.health_of(id);
+        let change =
+            node::removal(&self.world.topology, &nodes, force, &health, || self.world.live_keys(first).len() as u64)
+                .map_err(|rejection| outcome::rejected(rejection, &|node| self.world.label(node)))?;
         Ok((nodes, change))
     }
 
@@ -465,9 +474,9 @@ impl Cluster {
     fn check_ready(&self) -> Result<(), Error> {
         self.check_no_change()?;
 
-        let are_all_down = self.processes().next().is_none();
-        if are_all_down && let Some(first) = self.nodes.keys().next() {
-            return Err(Error::NodeDown { label: self.label(*first) });
+        let are_all_down = self.world.processes().next().is_none();
+        if are_all_down && let Some(first) = self.world.nodes.keys().next() {
+            return Err(Error::NodeDown { label: self.world.label(*first) });
         }
         Ok(())
     }
@@ -477,16 +486,16 @@ impl Cluster {
     /// Beyond the [rule](node::appointment), the survivors must work and reach each other, so that the removal cannot
     /// abort.
     fn check_survivors(&self, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
-        node::appointment(&self.topology, gone, &|id| self.health_of(id))
-            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        node::appointment(&self.world.topology, gone, &|id| self.world.health_of(id))
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.world.label(node)))?;
 
-        let survivors = || self.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
+        let survivors = || self.world.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
         for id in survivors() {
-            let label = self.label(id);
-            if self.faults.is_paused(id) {
+            let label = self.world.label(id);
+            if self.world.faults.is_paused(id) {
                 return Err(Error::NodePaused { label });
             }
-            if self.log_error(id).is_some() || survivors().any(|other| self.network.is_cut(other, id)) {
+            if self.world.log_error(id).is_some() || survivors().any(|other| self.world.network.is_cut(other, id)) {
                 return Err(Error::ChangeAborted { label });
             }
         }

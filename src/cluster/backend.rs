@@ -16,7 +16,7 @@ impl Backend for Cluster {
     type Job = Box<AdminJob>;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
-        let max = self.config.max_value;
+        let max = self.world.config.max_value;
         if let KeyAction::Put(value) = &action
             && value.len() > max
         {
@@ -31,11 +31,11 @@ impl Backend for Cluster {
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        Ok(Scanned { found: self.keys(None)?, skipped: self.down_nodes() })
+        Ok(Scanned { found: self.world.keys(None)?, skipped: self.world.down_nodes() })
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
-        Ok(Scanned { found: self.world.count(), skipped: self.down_nodes() })
+        Ok(Scanned { found: self.world.count(), skipped: self.world.down_nodes() })
     }
 
     fn pass_time(&mut self) {
@@ -51,11 +51,11 @@ impl Backend for Cluster {
     }
 
     fn time(&mut self) -> Option<Time> {
-        Some(self.now)
+        Some(self.world.now)
     }
 
     fn max_value(&mut self) -> usize {
-        self.config.max_value
+        self.world.config.max_value
     }
 
     fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
@@ -97,11 +97,11 @@ impl Administration<Box<AdminJob>> for Cluster {
     }
 
     fn base_vnodes(&mut self) -> u16 {
-        self.config.vnodes
+        self.world.config.vnodes
     }
 
     fn default_levels(&mut self) -> Levels {
-        self.config.levels
+        self.world.config.levels
     }
 
     fn set_default_levels(&mut self, levels: Levels) {
@@ -111,11 +111,11 @@ impl Administration<Box<AdminJob>> for Cluster {
 
 impl Inspection for Cluster {
     fn ring_report(&mut self) -> RingReport {
-        self.ring()
+        self.world.ring()
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
-        self.locate(key)
+        self.world.locate(key)
     }
 
     fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
@@ -123,7 +123,7 @@ impl Inspection for Cluster {
     }
 
     fn keys_on(&mut self, node: &str) -> Result<Vec<Vec<u8>>, Error> {
-        self.keys(Some(node))
+        self.world.keys(Some(node))
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
@@ -191,7 +191,7 @@ impl FaultInjection for Cluster {
 
 impl Simulator<OperationId> for Cluster {
     fn virtual_time(&self) -> Time {
-        self.now
+        self.world.now
     }
 
     fn advance_time(&mut self, duration: Time, progress: &mut dyn FnMut(Time)) {

@@ -150,7 +150,7 @@ impl Cluster {
         // Fencing is shown as soon as it is proposed, the other stages when they are committed.
         let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
         let percent = machine.map_or(change.percent_before, RingChange::percent);
-        Some((stage_name(self.topology.stage().or(proposed)), percent))
+        Some((stage_name(self.world.topology.stage().or(proposed)), percent))
     }
 
     /// Returns the progress and the purpose of the change in progress.
@@ -158,7 +158,7 @@ impl Cluster {
         let (stage, percent) = self.ring_change()?;
         let change = self.changes.current()?;
 
-        let nodes = self.labels_of(&change.nodes());
+        let nodes = self.world.labels_of(&change.nodes());
         let what = match change.kind {
             ChangeKind::Add => format!("{} joins", nodes.join(", ")),
             ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
@@ -166,8 +166,10 @@ impl Cluster {
             ChangeKind::Clear(_) => "deleting all data".to_owned(),
             ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
             ChangeKind::Resume => "resuming an interrupted change".to_owned(),
-            ChangeKind::Task(LeaderTask::HandOff(id)) => format!("{} hands over keys it does not own", self.label(id)),
-            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", self.label(id)),
+            ChangeKind::Task(LeaderTask::HandOff(id)) => {
+                format!("{} hands over keys it does not own", self.world.label(id))
+            }
+            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", self.world.label(id)),
             ChangeKind::Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
         };
         Some(ChangeUnderWay { stage, percent, what })
@@ -195,7 +197,8 @@ impl Cluster {
 
     /// Returns true if a ring change is in progress, and cannot get a leader without one of these nodes.
     pub(crate) fn change_needs_any_of(&self, labels: &[String]) -> bool {
-        !self.has_no_change() && self.missing_voters().iter().any(|voter| labels.contains(&self.label(*voter)))
+        !self.has_no_change()
+            && self.world.missing_voters().iter().any(|voter| labels.contains(&self.world.label(*voter)))
     }
 
     /// Returns an error if the running change waits only for nodes that the operator has to bring back.
@@ -204,25 +207,26 @@ impl Cluster {
         let leader = running.leader;
 
         // A change whose leader is paused or gone waits for an election, and so for the voters that are missing.
-        let machine = if self.faults.is_paused(leader) { None } else { self.machine(running) };
-        let awaited = machine.map_or_else(|| self.missing_voters(), RingChange::waits_for);
+        let machine = if self.world.faults.is_paused(leader) { None } else { self.machine(running) };
+        let awaited = machine.map_or_else(|| self.world.missing_voters(), RingChange::waits_for);
 
-        let has_failed = |id| self.is_down(id) || self.log_error(id).is_some();
-        let is_stuck = |&id: &NodeId| has_failed(id) || self.faults.is_paused(id) || self.are_partitioned(leader, id);
+        let has_failed = |id| self.world.is_down(id) || self.world.log_error(id).is_some();
+        let is_stuck =
+            |&id: &NodeId| has_failed(id) || self.world.faults.is_paused(id) || self.world.are_partitioned(leader, id);
         if awaited.is_empty() || !awaited.iter().all(is_stuck) {
             return None;
         }
 
         let percent = self.change_percent();
         Some(match &Vec::from_iter(awaited)[..] {
-            &[id] if has_failed(id) => Error::ChangeBlocked { label: self.label(id), percent },
-            &[id] if self.faults.is_paused(id) => Error::ChangePaused { label: self.label(id), percent },
+            &[id] if has_failed(id) => Error::ChangeBlocked { label: self.world.label(id), percent },
+            &[id] if self.world.faults.is_paused(id) => Error::ChangePaused { label: self.world.label(id), percent },
             awaited => {
                 let mut nodes = Vec::new();
                 let mut remedies = Vec::new();
                 for &id in awaited {
                     let (why, remedy) = self.diagnose(id, leader);
-                    nodes.push((self.label(id), why));
+                    nodes.push((self.world.label(id), why));
                     remedies.push(remedy);
                 }
                 // All partitioned nodes have the same remedy.
@@ -234,15 +238,15 @@ impl Cluster {
 
     /// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
     fn diagnose(&self, id: NodeId, leader: NodeId) -> (Cow<'static, str>, String) {
-        let label = self.label(id);
-        if self.is_down(id) {
+        let label = self.world.label(id);
+        if self.world.is_down(id) {
             ("down".into(), format!("restart {label}"))
-        } else if self.log_error(id).is_some() {
+        } else if self.world.log_error(id).is_some() {
             (self.log_state(id).into(), format!("kill {label}; restart {label}"))
-        } else if self.faults.is_paused(id) {
+        } else if self.world.faults.is_paused(id) {
             ("paused".into(), format!("resume {label}"))
         } else {
-            (format!("partitioned from {}", self.label(leader)).into(), "heal network".to_owned())
+            (format!("partitioned from {}", self.world.label(leader)).into(), "heal network".to_owned())
         }
     }
 
@@ -254,12 +258,12 @@ impl Cluster {
     }
 
     fn submit_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change, waiter: ChangeWaiter) {
-        let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
+        let Some(id) = self.world.agent(leader).map(Agent::next_change) else { return };
 
         // The change is noted first, because `with_node` already handles the leader's first requests and events.
         let tracker = self.track(&change);
         self.changes.running =
-            Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.now) });
+            Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.world.now) });
 
         let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
         debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
@@ -267,10 +271,10 @@ impl Cluster {
 
     /// Starts the repair or clearing that was lost with its leader, if the present leader is idle.
     pub(super) fn retry_change(&mut self) {
-        let is_free = self.changes.running.is_none() && self.topology.stage().is_none();
+        let is_free = self.changes.running.is_none() && self.world.topology.stage().is_none();
         if is_free
-            && let Some(leader) = self.ready_leader()
-            && self.is_idle(leader)
+            && let Some(leader) = self.world.ready_leader()
+            && self.world.is_idle(leader)
             && let Some((kind, change, waiter)) = self.changes.retry.take()
         {
             self.submit_change(leader, kind, change, waiter);
@@ -280,7 +284,7 @@ impl Cluster {
     pub(super) fn on_task_begun(&mut self, leader: NodeId, id: ChangeId, task: LeaderTask) {
         // A deposed leader may not know yet that it is deposed.
         if id.term == self.changes.term {
-            self.changes.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), self.now));
+            self.changes.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), self.world.now));
         }
     }
 
@@ -292,7 +296,7 @@ impl Cluster {
         }
         self.changes.term = term;
 
-        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.now));
+        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.world.now));
         let orphan = mem::replace(&mut self.changes.running, found);
         // The new leader finds out by itself which tasks are still needed.
         if let Some(orphan) = orphan
@@ -311,8 +315,8 @@ impl Cluster {
     /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
     fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
         let peer = Some(change.leader);
-        let number = self.topology.epoch().0;
-        self.note(TraceEvent { what: TAKEN_OVER, peer, number, ..self.event_at(leader, "change") });
+        let number = self.world.topology.epoch().0;
+        self.note(TraceEvent { what: TAKEN_OVER, peer, number, ..self.world.event_at(leader, "change") });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
         let moved = self.machine(&change).map(|machine| machine.moved().clone());
@@ -320,7 +324,7 @@ impl Cluster {
 
         let silent = mem::replace(&mut change.leader, leader);
         let joins = change.kind == ChangeKind::Add;
-        let is_done = |node: &NodeId| self.ring_members().iter().any(|member| member.id == *node) == joins;
+        let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
         match (change.kind, resumed) {
             // The topology names no stage for a clearing or a repair, so these begin again.
             (ChangeKind::Clear(before), _) => {
@@ -345,7 +349,7 @@ impl Cluster {
     fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
         let ((complete, aborted), peer) = trace_words(change.kind);
         let mut what = aborted;
-        let mut number = self.topology.epoch().0;
+        let mut number = self.world.topology.epoch().0;
         if let ChangeOutcome::Complete(moved) = &mut outcome {
             what = complete;
             moved.add_earlier(mem::take(&mut change.moved_before));
@@ -353,7 +357,7 @@ impl Cluster {
                 number = self.count_repair(moved, change.started);
             }
         }
-        self.note(TraceEvent { what, peer, number, ..self.event_at(change.leader, "change") });
+        self.note(TraceEvent { what, peer, number, ..self.world.event_at(change.leader, "change") });
 
         match (change.kind, outcome, &change.tracker) {
             (ChangeKind::Task(task), outcome, _) => {
@@ -368,7 +372,7 @@ impl Cluster {
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let lost = self.retire(&change.nodes(), is_forced);
                 let mut report = self.move_report(tracker, &moved, &lost, change.started);
-                for host in self.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+                for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
 
@@ -390,7 +394,7 @@ impl Cluster {
     /// Adds a completed repair to the totals. Returns the number of versions that it streamed.
     fn count_repair(&mut self, moved: &TransferStats, started: Time) -> u64 {
         // The checkers may expect equal replicas only after a repair that has left out no node.
-        self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.topology.epoch()));
+        self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.world.topology.epoch()));
 
         let versions: u64 = moved.pairs.values().map(|pair| pair.keys).sum();
         let totals = &mut self.changes.repairs;
@@ -407,8 +411,8 @@ impl Cluster {
     fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
         let mut lost = Vec::new();
         if is_forced {
-            let remaining = self.newest_versions(nodes);
-            let now = self.now;
+            let remaining = self.world.newest_versions(nodes);
+            let now = self.world.now;
             self.checkers.on_forced_removal(&self.world, nodes, &remaining);
             lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
             lost.sort_unstable();
@@ -433,7 +437,7 @@ impl Cluster {
         let notes = self.remove_former_members();
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
-            report.took = self.now.since(change.started);
+            report.took = self.world.now.since(change.started);
             self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
         }
         self.retry_change();
@@ -441,30 +445,30 @@ impl Cluster {
 
     /// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
     fn machine(&self, change: &ObservedChange) -> Option<&RingChange> {
-        let (id, machine) = self.agent(change.leader)?.change()?;
+        let (id, machine) = self.world.agent(change.leader)?.change()?;
         (id == change.id).then_some(machine)
     }
 
     /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
     fn aborted(&self, change: &ObservedChange, silent: NodeId) -> Error {
-        let label = self.label(silent);
-        let keys = self.live_keys(silent).len() as u64;
-        let members = self.ring_members();
+        let label = self.world.label(silent);
+        let keys = self.world.live_keys(silent).len() as u64;
+        let members = self.world.ring_members();
 
         // The error of a forced removal lists the silent node with the leavers: they could be removed together.
         let mut leavers = [change.nodes(), vec![silent]].concat();
         leavers.sort_unstable();
 
         let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
-        let awaited = self.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
+        let awaited = self.world.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
 
         if keys > 0 && matches!(members, [member] if member.id == silent) {
             Error::LastCopy { label, keys }
-        } else if is_forced && self.is_down(silent) && leavers.len() < members.len() {
-            Error::ReceiverDown { label, leavers: self.labels_of(&leavers) }
-        } else if self.is_recovering(silent) && !awaited.is_empty() {
-            Error::ReceiverRecovering { label, awaited: self.labels_of(&awaited) }
-        } else if self.is_recovering(silent) && self.is_believed_alive(change.leader, silent) {
+        } else if is_forced && self.world.is_down(silent) && leavers.len() < members.len() {
+            Error::ReceiverDown { label, leavers: self.world.labels_of(&leavers) }
+        } else if self.world.is_recovering(silent) && !awaited.is_empty() {
+            Error::ReceiverRecovering { label, awaited: self.world.labels_of(&awaited) }
+        } else if self.world.is_recovering(silent) && self.world.is_believed_alive(change.leader, silent) {
             Error::ReceiverNotRestored { label }
         } else {
             Error::ChangeAborted { label }

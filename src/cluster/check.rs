@@ -61,10 +61,10 @@ impl Cluster {
         };
 
         self.check_rings(&mut report);
-        self.check_stores(&mut report);
+        self.world.check_stores(&mut report);
         self.check_copies(&mut report);
         report.add_each("STAT-1, HINT-1", self.check_counters());
-        self.check_hints(&mut report);
+        self.world.check_hints(&mut report);
         self.check_answers(&mut report);
         self.check_control_plane(&mut report);
         report
@@ -74,9 +74,9 @@ impl Cluster {
     fn check_limits(&self) -> Vec<String> {
         let one = "data that only it holds is not checked";
         let many = "data that only they hold is not checked";
-        let mut notes = Vec::from_iter(down_note(&self.down_nodes(), one, many));
-        for (id, label, _) in self.running() {
-            if !self.is_readable(id) {
+        let mut notes = Vec::from_iter(down_note(&self.world.down_nodes(), one, many));
+        for (id, label, _) in self.world.running() {
+            if !self.world.is_readable(id) {
                 notes.push(failed_log(label));
             }
         }
@@ -88,7 +88,7 @@ impl Cluster {
         if in_flight > 0 {
             notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
         }
-        let faults: Vec<String> = self.faults().iter().map(ToString::to_string).collect();
+        let faults: Vec<String> = self.world.faults().iter().map(ToString::to_string).collect();
         if !faults.is_empty() {
             notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
         }
@@ -112,10 +112,10 @@ impl Cluster {
         let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
         let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
 
-        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.network.counts();
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.world.network.counts();
         let accounted = delivered + dropped + in_flight;
         equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
-        let queued = self.queue.iter().chain(self.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        let queued = self.queue.iter().chain(self.world.faults.waiting()).filter(|event| event.is_in_flight()).count();
         equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
 
         let counts = self.clients.counts();
@@ -128,11 +128,11 @@ impl Cluster {
 
         let mut reads = 0;
         let mut served = 0;
-        for (id, label, process) in self.running() {
+        for (id, label, process) in self.world.running() {
             let stats = process.replica().store().stats();
             equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
             // A failed log counts reads that it does not serve.
-            if self.is_readable(id) {
+            if self.world.is_readable(id) {
                 reads += stats.reads;
                 served += process.values_read;
             }
@@ -148,7 +148,7 @@ impl Cluster {
         let lost = acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
         report.add("KV-3", values.reads, None);
-        report.add("KV-10", acks.writes, (lost > 0 && !self.faults.were_clocks_wrong()).then(what));
+        report.add("KV-10", acks.writes, (lost > 0 && !self.world.faults.were_clocks_wrong()).then(what));
         report.add("KV-11", values.answers, None);
     }
 }

@@ -23,16 +23,18 @@ impl Cluster {
         match event {
             AgentEvent::Membership(event) => {
                 let (kind, peer, number) = membership_event(&event);
-                self.note(TraceEvent { peer, number, ..self.event_at(node, kind) });
+                self.note(TraceEvent { peer, number, ..self.world.event_at(node, kind) });
                 self.checkers.hit(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
             }
             AgentEvent::Elected { term } => {
-                self.note(TraceEvent { number: term, ..self.event_at(node, "elect") });
+                self.note(TraceEvent { number: term, ..self.world.event_at(node, "elect") });
                 self.changes.elected = term.max(self.changes.elected);
                 self.checkers.on_elected(&self.world, node, term);
             }
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
-            AgentEvent::Deposed { term } => self.note(TraceEvent { number: term, ..self.event_at(node, "depose") }),
+            AgentEvent::Deposed { term } => {
+                self.note(TraceEvent { number: term, ..self.world.event_at(node, "depose") })
+            }
             AgentEvent::Committed(topology) => self.on_agreed(node, &topology),
             AgentEvent::ChangeBegun { change, task } => self.on_task_begun(node, change, task),
             AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
@@ -44,17 +46,21 @@ impl Cluster {
     pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
         self.checkers.on_committed(&self.world, node, topology);
         // Several nodes report the same topology, some of them late. Only the first report changes anything.
-        if topology.epoch() <= self.topology.epoch() {
+        if topology.epoch() <= self.world.topology.epoch() {
             return;
         }
 
         let stage = topology.stage();
-        self.note(TraceEvent { what: stage_name(stage), number: topology.epoch().0, ..self.event_at(node, "stage") });
+        self.note(TraceEvent {
+            what: stage_name(stage),
+            number: topology.epoch().0,
+            ..self.world.event_at(node, "stage")
+        });
 
         let before = std::mem::replace(&mut self.world.topology, Arc::clone(topology));
         if before.record().voters != topology.record().voters {
             // A voter that went may have been the leader.
-            self.world.faults.last_disruption = self.now;
+            self.world.faults.last_disruption = self.world.now;
         }
         if before.stage() != stage {
             self.trigger_scheduled_kills(stage);
@@ -78,15 +84,15 @@ impl Cluster {
 
     /// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
     pub(super) fn hurry_election(&mut self) {
-        if let Some(&first) = self.topology.record().voters.iter().find(|voter| !self.is_down(**voter)) {
+        if let Some(&first) = self.world.topology.record().voters.iter().find(|voter| !self.world.is_down(**voter)) {
             self.with_node(first, Node::hurry);
         }
     }
 
     /// Plays events until a leader can propose. Returns E204 if none comes, and E120 as soon as a disk is full.
     pub(super) fn await_leader(&mut self) -> Result<NodeId, Error> {
-        let since = self.now;
-        self.run_until(|cluster| match cluster.nodes.values().find_map(Host::full_disk) {
+        let since = self.world.now;
+        self.run_until(|cluster| match cluster.world.nodes.values().find_map(Host::full_disk) {
             Some(full) => Poll::Ready(Err(full.into())),
             None => cluster.poll_leader(since),
         })
@@ -94,10 +100,10 @@ impl Cluster {
 
     /// Makes the responsive members adopt their [appointment](node::appointment) as voters.
     pub(super) fn appoint_voters(&mut self) -> Result<(), Error> {
-        let members = self.ring_members().iter().map(|member| member.id);
-        let (survivors, gone): (BTreeSet<NodeId>, _) = members.partition(|id| self.is_responsive(*id));
-        let record =
-            node::appointment(&self.topology, &gone, &|id| self.health_of(id)).map_err(|_| self.no_leader())?;
+        let members = self.world.ring_members().iter().map(|member| member.id);
+        let (survivors, gone): (BTreeSet<NodeId>, _) = members.partition(|id| self.world.is_responsive(*id));
+        let record = node::appointment(&self.world.topology, &gone, &|id| self.world.health_of(id))
+            .map_err(|_| self.no_leader())?;
         let topology = Arc::new(Topology::new(record));
 
         for &id in &survivors {
@@ -110,9 +116,9 @@ impl Cluster {
             }
         }
 
-        self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
+        self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.world.event("change") });
         self.world.topology = topology;
-        self.world.faults.last_disruption = self.now;
+        self.world.faults.last_disruption = self.world.now;
         // The new voters may have missed the last terms, so they may lead an earlier one next.
         self.changes.term = 0;
         self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
@@ -126,7 +132,7 @@ impl Cluster {
     /// be a majority of the old voters, and would then agree on a second line of topologies. And a new voter may
     /// have lost the appointment with its power, before it was synced.
     pub(super) fn tell_of_appointment(&mut self, id: NodeId) {
-        if let Some(topology) = self.nodes.get(&id).and_then(|host| host.appointment.clone()) {
+        if let Some(topology) = self.world.nodes.get(&id).and_then(|host| host.appointment.clone()) {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
     }

@@ -92,7 +92,7 @@ impl ClusterDir {
 impl Cluster {
     /// Creates the first nodes of a new cluster, named `node1`, `node2` and so on.
     pub(super) fn create(&mut self) -> Result<(), Error> {
-        let given = self.config.nodes;
+        let given = self.world.config.nodes;
         if given > MAX_NODES {
             return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
         }
@@ -104,14 +104,14 @@ impl Cluster {
 
         // The directory counts as created only now that all logs hold the first topology.
         self.world.dir.directory.finish_creation()?;
-        Ok(self.dir.directory.set_has_nodes(given > 0)?)
+        Ok(self.world.dir.directory.set_has_nodes(given > 0)?)
     }
 
     /// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
     pub(super) fn create_founders(&mut self, members: &[Member]) -> Result<(), Error> {
         let Some(last) = members.last() else { return Ok(()) };
 
-        let mut record = self.topology.record().clone();
+        let mut record = self.world.topology.record().clone();
         record.epoch = record.epoch.next();
         record.next_node = NodeId(last.id.0 + 1);
         record.voters = founding_voters(members);
@@ -119,7 +119,7 @@ impl Cluster {
 
         let empty = std::mem::replace(&mut self.world.topology, Arc::new(Topology::new(record)));
         for member in members {
-            let topology = Arc::clone(&self.topology);
+            let topology = Arc::clone(&self.world.topology);
             if let Err(error) = self.create_node(member, topology, None) {
                 // The ring must not name a node that does not exist.
                 self.world.topology = empty;
@@ -131,17 +131,17 @@ impl Cluster {
 
     /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
     pub(super) fn recover(&mut self, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-        let mut scan = self.dir.scan(labels, &self.config.store_options().log)?;
+        let mut scan = self.world.dir.scan(labels, &self.world.config.store_options().log)?;
         self.find_logs(&scan, report)?;
 
         // The note of the last close must go before any log grows. After a crash, that log would not match the note.
-        self.dir.directory.forget_closed()?;
+        self.world.dir.directory.forget_closed()?;
         self.start_recovered(&mut scan, report)?;
 
         // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
         let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
         // The files of the last node stay as long as FORMAT says that there is one.
-        if self.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
+        if self.world.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
             for label in &scan.leftovers {
                 if let Err(why) = self.world.dir.remove(label) {
                     report.notes.push(files_remain(label, &why));
@@ -165,16 +165,16 @@ impl Cluster {
                     report.notes.push(self.become_read_only(&file).to_owned());
                     return Ok(());
                 }
-                Err(error) if !self.nodes.is_empty() => return Err(error),
+                Err(error) if !self.world.nodes.is_empty() => return Err(error),
                 _ => {}
             }
         }
-        let mut timer = WaitTimer::new(self.now);
+        let mut timer = WaitTimer::new(self.world.now);
         self.run_until(|cluster| cluster.poll_change(&mut timer, cluster.has_no_change()))?;
 
         let tasks_before = self.changes.tasks_ended;
-        let nodes = self.ids_where(|_, _| true);
-        let mut timer = WaitTimer::new(self.now);
+        let nodes = self.world.ids_where(|_, _| true);
+        let mut timer = WaitTimer::new(self.world.now);
         let notes = self.run_until(|cluster| cluster.poll_settled(&nodes, tasks_before, &mut timer))?;
         report.notes.extend(notes);
         Ok(())
@@ -182,12 +182,12 @@ impl Cluster {
 
     /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
     pub(super) fn save_marks(&self) {
-        let directory = &self.dir.directory;
+        let directory = &self.world.dir.directory;
         let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
 
         // A node that is down cannot tell its mark, so it keeps the saved one.
-        marks.retain(|node| self.nodes.contains_key(&node) && self.is_down(node));
-        for (id, process) in self.processes() {
+        marks.retain(|node| self.world.nodes.contains_key(&node) && self.world.is_down(node));
+        for (id, process) in self.world.processes() {
             if let Some(mark) = process.replica().mark() {
                 marks.observe(id, process.node.run(), mark);
             }
@@ -199,7 +199,7 @@ impl Cluster {
     /// Notes where the logs end. The cluster must write nothing afterwards.
     pub(super) fn note_closed(&self) {
         let state = |host: &Host| Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?));
-        self.dir.directory.note_closed(&self.nodes.values().filter_map(state).collect());
+        self.world.dir.directory.note_closed(&self.world.nodes.values().filter_map(state).collect());
     }
 
     /// Reports the log of each node that the newest topology names. Refuses or replaces one that is missing.
@@ -217,7 +217,7 @@ impl Cluster {
                 }
                 // The old owners still hold all that a joiner may have acknowledged, and it is copied again.
                 None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {
-                    self.dir.directory.vacate_if_removed(label)?;
+                    self.world.dir.directory.vacate_if_removed(label)?;
                 }
                 None => report.notes.push(self.replace_log(label)?),
             }
@@ -230,12 +230,12 @@ impl Cluster {
         let Some(newest) = &scan.newest else { return Ok(()) };
 
         // Time resumes after the newest record, so that no version is issued twice.
-        self.world.now = self.now.max(scan.time.plus(Time(1)));
+        self.world.now = self.world.now.max(scan.time.plus(Time(1)));
         self.world.config.replicas = newest.record().copies;
         self.world.config.vnodes = newest.record().vnodes;
         self.world.topology = Arc::clone(newest);
 
-        let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
+        let marks = Witness::from_text(&self.world.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
             let label = &*member.label;
             self.insert_host(&member);
@@ -247,7 +247,7 @@ impl Cluster {
 
             let recovered = self.start_process(config, &mut scan.cache)?;
             report.notes.extend(recovered.rollback_note(label));
-            self.note(TraceEvent { number: recovered.log.records, ..self.event_at(member.id, "open") });
+            self.note(TraceEvent { number: recovered.log.records, ..self.world.event_at(member.id, "open") });
         }
 
         self.recover_ack_history()?;
@@ -260,15 +260,16 @@ impl Cluster {
     /// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may still serve.
     fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
         self.with_node(id, |node, now| node.adopt(now, topology));
-        let is_durable = self.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
+        let is_durable =
+            self.world.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
         if is_durable {
             return Ok(());
         }
 
-        match self.log_error(id) {
+        match self.world.log_error(id) {
             Some(StorageError::DiskFull { .. }) => Ok(()),
             Some(failure) => Err(Error::Storage(failure)),
-            None => Err(Error::NodeDown { label: self.label(id) }),
+            None => Err(Error::NodeDown { label: self.world.label(id) }),
         }
     }
 
@@ -290,7 +291,7 @@ impl Cluster {
     ///
     /// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no leader.
     fn become_read_only(&self, file: &str) -> &'static str {
-        for (_, process) in self.processes() {
+        for (_, process) in self.world.processes() {
             process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
         "the disk is full: the cluster is read-only; free some space, then reopen the directory"
@@ -301,13 +302,13 @@ impl Cluster {
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     fn replace_log(&self, label: &str) -> Result<String, Error> {
-        self.dir.directory.replace_missing_log(label, self.config.recover_prefix)?;
+        self.world.dir.directory.replace_missing_log(label, self.world.config.recover_prefix)?;
         Ok(directory::missing_log_note(label))
     }
 
     /// Calls [`Cluster::replace_log`] if a node has no log.
     pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
-        if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
+        if Log::exists(&*self.world.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
 }
 

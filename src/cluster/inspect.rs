@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, NodeId, World};
+use super::{Cluster, ClusterConfig, NodeId, World};
 use crate::api::{
-    CopyState, Error, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
+    CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
 };
 use crate::node::{MergedScan, list_page};
 use crate::ring::Member;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
-use crate::types::{Entry, Key, Token, TokenRange, Value, Version};
+use crate::types::{Entry, Key, Time, Token, TokenRange, Value, Version};
 
 /// The most keys that [`World::each_version`] reads at once.
 const PAGE_KEYS: usize = 1_000;
@@ -19,6 +19,57 @@ const PAGE_KEYS: usize = 1_000;
 const PAGE_BYTES: usize = 1 << 20;
 
 impl Cluster {
+    /// Returns the configuration. In a recovered cluster, `replicas` and `vnodes` come from the directory.
+    pub fn config(&self) -> &ClusterConfig {
+        &self.world.config
+    }
+
+    /// Returns the virtual time.
+    pub fn now(&self) -> Time {
+        self.world.now
+    }
+
+    /// Returns the hosts, the network and the disks.
+    pub(crate) fn world(&self) -> &World {
+        &self.world
+    }
+
+    /// Returns the labels of all nodes, sorted.
+    pub fn members(&self) -> Vec<String> {
+        self.world.members()
+    }
+
+    /// Returns the faults that are on: first those of the network, then those of each node.
+    pub fn faults(&self) -> Vec<Fault> {
+        self.world.faults()
+    }
+
+    /// Returns the current ring: each member's share, and every token. O(tokens).
+    pub fn ring(&self) -> RingReport {
+        self.world.ring()
+    }
+
+    /// Returns the hash, the token and the preference list of a key.
+    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
+        self.world.locate(key)
+    }
+
+    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        self.world.keys(node)
+    }
+
+    /// Returns the number of distinct keys with a visible value on the nodes that are up.
+    pub fn count(&self) -> u64 {
+        self.world.count()
+    }
+
+    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
+    /// Unlike a read, this changes nothing.
+    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
+        self.world.peek(node, key)
+    }
+
     /// Returns the nodes with their states, sorted by label.
     pub fn nodes(&self) -> Vec<NodeReport> {
         self.stats().nodes
@@ -26,14 +77,14 @@ impl Cluster {
 
     /// Returns the figures of balance, caches and logs. O(keys).
     pub fn stats(&self) -> StatsReport {
-        let members = self.topology.nodes();
-        let nodes = self.nodes.iter().map(|(&id, host)| {
+        let members = self.world.topology.nodes();
+        let nodes = self.world.nodes.iter().map(|(&id, host)| {
             let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
             let replica = host.process.as_ref().map(|process| process.replica());
-            let report = NodeReport::of(self.label(id), self.state(id), tokens, replica);
-            (id, NodeReport { faults: self.faults_of(id), ..report })
+            let report = NodeReport::of(self.world.label(id), self.world.state(id), tokens, replica);
+            (id, NodeReport { faults: self.world.faults_of(id), ..report })
         });
-        StatsReport::of(nodes, &self.stored_keys(), self.topology.ring(), self.clients.counts())
+        StatsReport::of(nodes, &self.world.stored_keys(), self.world.topology.ring(), self.clients.counts())
     }
 
     /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
@@ -41,12 +92,12 @@ impl Cluster {
     /// # Errors
     /// E130 for an invalid key, E135 if there are no nodes.
     pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        self.locate(key)?;
+        self.world.locate(key)?;
         let key = Key::new(key)?;
 
         // A replica that a write is about to reach should not be shown as missing the key.
         let mut writes: Vec<(NodeId, Version)> = Vec::new();
-        for (coordinator, process) in self.processes() {
+        for (coordinator, process) in self.world.processes() {
             for task in process.node.tasks() {
                 if let Some((written, version)) = task.write()
                     && *written == key
@@ -57,10 +108,12 @@ impl Cluster {
         }
 
         let copy = |&id: &NodeId| {
-            let node = self.label(id);
-            let held = self.held_of(id, &key);
+            let node = self.world.label(id);
+            let held = self.world.held_of(id, &key);
             let is_sent = |&(from, version): &(NodeId, Version)| {
-                held.map(|(held, _)| held) < Some(version) && self.is_responsive(id) && !self.are_partitioned(from, id)
+                held.map(|(held, _)| held) < Some(version)
+                    && self.world.is_responsive(id)
+                    && !self.world.are_partitioned(from, id)
             };
 
             // Reading a version that is not in the log yet would write it, and so change the run.
@@ -71,15 +124,18 @@ impl Cluster {
             if is_arriving {
                 return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None };
             }
-            ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
+            ReplicaCopy::of(node, self.world.store(id).and_then(|store| store.peek(&key).ok()), self.world.now)
         };
-        Ok(self.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
+        Ok(self.world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
     /// Returns each member as `nodetool status` shows it, sorted by label.
     pub fn status(&self) -> Vec<StatusReport> {
-        let ring = self.ring();
-        self.nodes().into_iter().map(|node| StatusReport::of(self.config.host_id(&node.id), node, &ring)).collect()
+        let ring = self.world.ring();
+        self.nodes()
+            .into_iter()
+            .map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring))
+            .collect()
     }
 }
 

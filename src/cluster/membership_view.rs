@@ -19,24 +19,26 @@ impl Cluster {
     /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
     pub fn leader(&self) -> LeaderReport {
         let leaders = self.observers().filter(|(_, agent)| agent.election().is_leader());
-        let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.term_of(*id));
-        let newest = self.observers().map(|(id, _)| self.term_of(id)).max().unwrap_or(self.changes.term);
-        let term = leader.map_or(newest, |id| self.term_of(id));
+        let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.world.term_of(*id));
+        let newest = self.observers().map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.changes.term);
+        let term = leader.map_or(newest, |id| self.world.term_of(id));
 
         // The term must match too, because one node may lead in several terms.
         let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
         let (informed, others): (Vec<_>, Vec<_>) = self.observers().partition(|(_, agent)| knows(agent));
 
-        let voters = self.topology.record().voters.iter();
-        let members = self.ring_members().iter().map(|member| &member.id);
+        let voters = self.world.topology.record().voters.iter();
+        let members = self.world.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: leader.map(|id| self.label(id)),
-            is_ready: leader.is_some_and(|leader| self.is_ready_to_lead(leader)),
+            leader: leader.map(|id| self.world.label(id)),
+            is_ready: leader.is_some_and(|leader| self.world.is_ready_to_lead(leader)),
             term,
-            epoch: self.topology.epoch(),
-            voters: voters.map(|voter| VoterReport { id: self.label(*voter), state: self.state(*voter) }).collect(),
-            lost_votes: self.labels_of(members.filter(|id| self.has_lost_vote(**id))),
-            known_to: self.labels_of(informed.iter().map(|(id, _)| id)),
+            epoch: self.world.topology.epoch(),
+            voters: voters
+                .map(|voter| VoterReport { id: self.world.label(*voter), state: self.world.state(*voter) })
+                .collect(),
+            lost_votes: self.world.labels_of(members.filter(|id| self.world.has_lost_vote(**id))),
+            known_to: self.world.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
             absence: leader.is_none().then(|| self.no_leader_reason()),
         }
@@ -52,14 +54,14 @@ impl Cluster {
     }
 
     fn no_leader_reason(&self) -> NoLeaderReason {
-        let voters = &self.topology.record().voters;
-        let missing = Vec::from_iter(self.missing_voters());
-        let named = self.labels_of(voters).join(", ");
+        let voters = &self.world.topology.record().voters;
+        let missing = Vec::from_iter(self.world.missing_voters());
+        let named = self.world.labels_of(voters).join(", ");
         let why = match (&voters[..], &missing[..]) {
             ([], _) => "there are no voters".to_owned(),
-            (_, []) if self.check_room().is_err() => "the disk is full, so votes cannot be written".to_owned(),
+            (_, []) if self.world.check_room().is_err() => "the disk is full, so votes cannot be written".to_owned(),
             (_, []) => format!("no majority of the voters ({named}) agrees on a leader"),
-            _ => format!("{} cannot vote (voters: {named})", self.labels_of(&missing).join(", ")),
+            _ => format!("{} cannot vote (voters: {named})", self.world.labels_of(&missing).join(", ")),
         };
         NoLeaderReason { why, remedy: self.remedy(&missing) }
     }
@@ -69,12 +71,12 @@ impl Cluster {
         let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
         let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
 
-        let members = self.ring_members();
-        let nobody_votes = !members.is_empty() && members.iter().all(|member| self.has_lost_vote(member.id));
-        let down = self.labels_of(missing.iter().filter(|id| self.is_down(**id)));
-        let stopped = self.topology.record().voters.iter().find(|id| self.log_error(**id).is_some());
+        let members = self.world.ring_members();
+        let nobody_votes = !members.is_empty() && members.iter().all(|member| self.world.has_lost_vote(member.id));
+        let down = self.world.labels_of(missing.iter().filter(|id| self.world.is_down(**id)));
+        let stopped = self.world.topology.record().voters.iter().find(|id| self.world.log_error(**id).is_some());
 
-        if nobody_votes && let [alone] = &self.members()[..] {
+        if nobody_votes && let [alone] = &self.world.members()[..] {
             reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
         } else if nobody_votes {
             "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
@@ -84,15 +86,15 @@ impl Cluster {
             // A removal cannot begin while another change is in progress.
             let remove = format!(", or if they are permanently lost: removenode {} --force", down.join(" "));
             if self.ring_change().is_some() { restart } else { restart + &remove }
-        } else if let Some(&id) = missing.iter().find(|id| self.has_lost_vote(**id)) {
-            let commands = format!("kill {0}; removenode {0} --force", self.label(id));
+        } else if let Some(&id) = missing.iter().find(|id| self.world.has_lost_vote(**id)) {
+            let commands = format!("kill {0}; removenode {0} --force", self.world.label(id));
             advice("remove the voter that lost its log: no leader can restore its vote", &commands)
         } else if let Some(&paused) = missing.first() {
-            advice("resume the paused voters", &format!("resume {}", self.label(paused)))
+            advice("resume the paused voters", &format!("resume {}", self.world.label(paused)))
         } else if let Some(&id) = stopped {
-            let room = if self.check_room().is_err() { "free some space, then " } else { "" };
-            reopen(&format!("{room}restart the voters whose logs have stopped"), &self.label(id))
-        } else if self.faults().is_empty() {
+            let room = if self.world.check_room().is_err() { "free some space, then " } else { "" };
+            reopen(&format!("{room}restart the voters whose logs have stopped"), &self.world.label(id))
+        } else if self.world.faults().is_empty() {
             advice("advance until a leader is elected", "advance 5s")
         } else {
             advice("heal the network, and wait for an election", "heal; advance 5s")
@@ -113,10 +115,10 @@ impl Cluster {
 
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
-            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(self.monotonic()) {
-                let id = label.map_or_else(|| self.label(node), |label| label.to_string());
+            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(self.world.monotonic()) {
+                let id = label.map_or_else(|| self.world.label(node), |label| label.to_string());
                 let state = state.name();
-                let as_seen_by = self.label(observer);
+                let as_seen_by = self.world.label(observer);
                 rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }
         }
@@ -124,9 +126,9 @@ impl Cluster {
         // The notes name the views that are missing, which matters only if all views were asked for.
         let mut notes = Vec::new();
         if seen_by.is_none() {
-            notes = down_note(&self.down_nodes(), "its view is not shown", "their views are not shown");
-            let paused = self.processes().filter(|(id, _)| self.faults.is_paused(*id));
-            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.label(id))));
+            notes = down_note(&self.world.down_nodes(), "its view is not shown", "their views are not shown");
+            let paused = self.world.processes().filter(|(id, _)| self.world.faults.is_paused(*id));
+            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.world.label(id))));
         }
 
         Ok(MembersReport {
@@ -144,10 +146,10 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
         let (observer, agent) = self.find_observer(label)?;
-        let topology = self.topology_at(observer).unwrap_or_else(|| self.empty_topology());
-        let views = agent.view(self.monotonic());
+        let topology = self.world.topology_at(observer).unwrap_or_else(|| self.empty_topology());
+        let views = agent.view(self.world.monotonic());
         let shares = shares(topology.ring(), usize::MAX);
-        let own_log_bytes = self.store(observer).map(|store| store.stats().log_bytes);
+        let own_log_bytes = self.world.store(observer).map(|store| store.stats().log_bytes);
         let vitality = |id: NodeId| match views.iter().find(|view| view.node == id) {
             // Incarnation 0 means that the observer has never heard from the member.
             Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
@@ -162,7 +164,7 @@ impl Cluster {
             load_bytes: if member.id == observer { own_log_bytes } else { None },
             tokens: member.vnodes,
             owns: shares.get(&member.id).copied().unwrap_or_default(),
-            host_id: self.config.host_id(&member.label),
+            host_id: self.world.config.host_id(&member.label),
             is_recovering: agent.membership().self_report(member.id).condition.recovering,
             faults: Vec::new(),
         });
@@ -173,16 +175,16 @@ impl Cluster {
 
     /// Returns the nodes that can be asked.
     fn observers(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
-        self.agents().filter(|(id, _)| !self.faults.is_paused(*id))
+        self.world.agents().filter(|(id, _)| !self.world.faults.is_paused(*id))
     }
 
     fn find_observer(&self, label: &str) -> Result<(NodeId, &Agent), Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
         self.observers().find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
     }
 
     fn leader_view(&self, id: NodeId, agent: &Agent) -> LeaderView {
-        let leader = agent.leader().map(|leader| self.label(leader));
-        LeaderView { node: self.label(id), leader, term: agent.election().term() }
+        let leader = agent.leader().map(|leader| self.world.label(leader));
+        LeaderView { node: self.world.label(id), leader, term: agent.election().term() }
     }
 }

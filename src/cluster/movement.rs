@@ -20,8 +20,10 @@ impl Cluster {
     }
 
     fn plan(&self, change: &Change) -> Result<RingPlan, Error> {
-        let is_up = |node| !self.is_down(node);
-        RingPlan::of(&self.topology, change, &self.stored_keys(), &is_up, &|node, key| self.stored_value(node, key))
+        let is_up = |node| !self.world.is_down(node);
+        RingPlan::of(&self.world.topology, change, &self.world.stored_keys(), &is_up, &|node, key| {
+            self.world.stored_value(node, key)
+        })
     }
 
     /// Starts tracking a change, if nodes join or leave in it.
@@ -30,7 +32,7 @@ impl Cluster {
         if !matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_)) {
             return None;
         }
-        MoveTracker::open(&self.topology, change, &self.stored_keys())
+        MoveTracker::open(&self.world.topology, change, &self.world.stored_keys())
     }
 
     pub(super) fn move_report(
@@ -40,9 +42,10 @@ impl Cluster {
         lost: &[Key],
         started: Time,
     ) -> RingChangeReport {
-        let pairs = PairReport::all(moved, |node| self.label(node));
-        let mut report = tracker.report(&self.topology, pairs, lost, &self.stored_keys(), self.now.since(started));
-        report.notes.extend(self.dir.directory.take_notes());
+        let pairs = PairReport::all(moved, |node| self.world.label(node));
+        let mut report =
+            tracker.report(&self.world.topology, pairs, lost, &self.world.stored_keys(), self.world.now.since(started));
+        report.notes.extend(self.world.dir.directory.take_notes());
         report
     }
 }

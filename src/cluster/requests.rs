@@ -75,8 +75,8 @@ impl Cluster {
 
     /// Starts a put without waiting.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        if value.len() > self.config.max_value {
-            return Err(LimitError::Value { len: value.len(), max: self.config.max_value }.into());
+        if value.len() > self.world.config.max_value {
+            return Err(LimitError::Value { len: value.len(), max: self.world.config.max_value }.into());
         }
         self.start_op(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
     }
@@ -109,7 +109,7 @@ impl Cluster {
     /// Plays events until the operations so far have heard from all their replicas, or have timed out.
     pub fn finish_operations(&mut self) {
         let running = |cluster: &Cluster| {
-            let processes = cluster.processes().filter(|(id, _)| cluster.is_responsive(*id));
+            let processes = cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
             processes.flat_map(|(_, process)| process.node.tasks().map(|task| task.operation())).collect::<Vec<_>>()
         };
 
@@ -137,7 +137,7 @@ impl Cluster {
     /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
     fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
         let kind = kind_of(&op);
-        let levels = self.config.levels;
+        let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if kind == OperationKind::Get { levels.read } else { levels.write });
         let coordinator = self.choose_coordinator(&key, kind != OperationKind::Get, level, options.via.as_deref());
 
@@ -153,23 +153,30 @@ impl Cluster {
         let what = kind.name();
         self.clients.next_operation += 1;
         self.clients.counts.issued += 1;
-        self.note(TraceEvent { what, key: Some(key.clone()), number: id.0, ..self.event_at(coordinator, "start") });
+        self.note(TraceEvent {
+            what,
+            key: Some(key.clone()),
+            number: id.0,
+            ..self.world.event_at(coordinator, "start")
+        });
         let value = if let ClientOp::Put { value, .. } = &op { value.as_ref() } else { None };
         self.record(|recorder, world| recorder.on_start(world, id, coordinator, (what, &key, value), level));
 
-        let is_foreign = options.via.is_some() && !self.topology.is_replica(coordinator, key.token());
+        let is_foreign = options.via.is_some() && !self.world.topology.is_replica(coordinator, key.token());
         self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
         self.checkers.on_request(&self.world, id, &key, level);
 
-        let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
-        let request = ClientRequest { key, op, level, deadline: self.monotonic().plus(self.config.timeout) };
-        let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.now, epoch };
+        let epoch =
+            self.world.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
+        let request =
+            ClientRequest { key, op, level, deadline: self.world.monotonic().plus(self.world.config.timeout) };
+        let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
         self.clients.open.insert(id, Box::new(client));
 
-        if self.faults.is_paused(coordinator) {
+        if self.world.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
             self.defer(SimEvent::ClientRequest { node: coordinator, operation: id });
-            self.queue.schedule(self.now.plus(self.config.timeout), SimEvent::ClientTimeout(id));
+            self.queue.schedule(self.world.now.plus(self.world.config.timeout), SimEvent::ClientTimeout(id));
         } else {
             self.on_client_request(id);
         }
@@ -189,19 +196,20 @@ impl Cluster {
             return Err(Error::Busy { in_flight: self.clients.open.len() });
         }
         if is_write {
-            self.check_room()?;
+            self.world.check_room()?;
         }
         if let Some(label) = via {
-            return self.find_coordinator(label);
+            return self.world.find_coordinator(label);
         }
 
-        let replicas = self.topology.replicas(key.token()).as_slice();
-        let serving = || replicas.iter().filter(|id| self.nodes.get(id).is_some_and(|host| host.is_serving()));
-        match serving().find(|id| !self.is_known_to_hang(**id)).or_else(|| serving().next()) {
+        let replicas = self.world.topology.replicas(key.token()).as_slice();
+        let serving = || replicas.iter().filter(|id| self.world.nodes.get(id).is_some_and(|host| host.is_serving()));
+        match serving().find(|id| !self.world.is_known_to_hang(**id)).or_else(|| serving().next()) {
             Some(first) => Ok(*first),
             None if replicas.is_empty() => Err(Error::NoNodes),
             None => {
-                let missing = replicas.iter().map(|&id| (self.label(id), self.why_silent(id, None, "down".into())));
+                let missing =
+                    replicas.iter().map(|&id| (self.world.label(id), self.why_silent(id, None, "down".into())));
                 let needed = level.need(replicas.len());
                 Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
             }
@@ -227,7 +235,7 @@ impl Cluster {
 
     /// Records the version that a coordinator has given to a write.
     pub(super) fn on_version(&mut self, node: NodeId, id: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
-        self.world.newest = self.newest.max(entry.version);
+        self.world.newest = self.world.newest.max(entry.version);
         self.check_new_version(node, key, entry.version);
 
         // The history trusts the node for the version only: the value comes from the client.
@@ -239,11 +247,11 @@ impl Cluster {
         self.checkers.acks.on_write(key, &Entry { value, version: entry.version, expires });
 
         // If a write gets another version, it keeps the start that was noted with its first one.
-        if self.process(node).is_none_or(|process| process.write_starts.contains_key(&id)) {
+        if self.world.process(node).is_none_or(|process| process.write_starts.contains_key(&id)) {
             return;
         }
-        let holds = |node, version| self.held_of(node, key).is_some_and(|(held, _)| held >= version);
-        let start = self.checkers.acks.start_write(key, replicas, self.now, holds);
+        let holds = |node, version| self.world.held_of(node, key).is_some_and(|(held, _)| held >= version);
+        let start = self.checkers.acks.start_write(key, replicas, self.world.now, holds);
         if let Some(process) = self.world.process_mut(node) {
             process.write_starts.insert(id, start);
         }
@@ -276,18 +284,19 @@ impl Cluster {
                 let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
                 let reasons = silent.map(|id| (id, self.why_silent(id, Some(node), self.log_state(id).into())));
                 // The reason is empty if nothing is known to be wrong. Such a replica may just be late.
-                let unreachable = reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.label(id), why));
+                let unreachable =
+                    reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.world.label(id), why));
                 Ok(OpReport::Written(WriteReport {
                     key: answer.key.bytes().to_vec(),
-                    replicas: self.labels_of(replicas),
-                    acks: self.labels_of(acks.as_slice()),
+                    replicas: self.world.labels_of(replicas),
+                    acks: self.world.labels_of(acks.as_slice()),
                     unreachable: unreachable.collect(),
                     needed: usize::from(answer.planned.needed),
                     version: *version,
                     newer: *newer,
                     existed: answer.existed,
-                    hinted: self.labels_of(answer.hinted.as_slice()),
-                    took: self.now.since(started),
+                    hinted: self.world.labels_of(answer.hinted.as_slice()),
+                    took: self.world.now.since(started),
                 }))
             }
             Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
@@ -336,7 +345,7 @@ impl Cluster {
         }
 
         // A conflict is reported only once, so it must go to a report that a person sees.
-        let is_seen = !self.is_served && !self.workload.waits_for(answer.operation);
+        let is_seen = !self.world.is_served && !self.workload.waits_for(answer.operation);
         let mut lost = Vec::new();
         if is_seen
             && answer.versions_seen > 1
@@ -345,26 +354,28 @@ impl Cluster {
             lost = self.checkers.acks.report_conflicts(Some((key, winner)));
         }
 
-        let value = entry.and_then(|entry| entry.visible(self.clients_now_at(node))).cloned();
+        let value = entry.and_then(|entry| entry.visible(self.world.clients_now_at(node))).cloned();
         let is_expired = value.is_none() && entry.is_some_and(|entry| entry.value.is_some());
         self.checkers.hit(Probe::ExpiredValue, u64::from(is_expired));
 
         let missed = self.checkers.acks.missed(key, (version, value.is_some()), started);
-        let missed = missed
-            .map(|write| MissedWrite { write: self.write_summary(write), before: started.since(write.acknowledged) });
+        let missed = missed.map(|write| MissedWrite {
+            write: self.world.write_summary(write),
+            before: started.since(write.acknowledged),
+        });
 
         Some(OpReport::Read(ReadReport {
             key: key.bytes().to_vec(),
             value,
-            replicas: self.labels_of(answer.planned.replicas.as_slice()),
-            acks: self.labels_of(acks.as_slice()),
+            replicas: self.world.labels_of(answer.planned.replicas.as_slice()),
+            acks: self.world.labels_of(acks.as_slice()),
             needed: usize::from(answer.planned.needed),
             version,
             expires: entry.and_then(|entry| entry.expires),
-            repaired: self.labels_of(repaired.as_slice()),
+            repaired: self.world.labels_of(repaired.as_slice()),
             missed,
-            lost: self.lost_writes(lost.iter()),
-            took: self.now.since(started),
+            lost: self.world.lost_writes(lost.iter()),
+            took: self.world.now.since(started),
         }))
     }
 
@@ -379,9 +390,9 @@ impl Cluster {
     /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get(&id) else { return };
-        let is_paused = self.faults.is_paused(client.coordinator);
+        let is_paused = self.world.faults.is_paused(client.coordinator);
         if !is_paused
-            && let Some(process) = self.process(client.coordinator)
+            && let Some(process) = self.world.process(client.coordinator)
             && process.node.tasks().any(|task| task.operation() == id && !task.is_answered())
         {
             // The coordinator has resumed, and answers at the deadline itself.
@@ -390,8 +401,8 @@ impl Cluster {
 
         let why =
             if is_paused { "paused while coordinating this request" } else { "died while coordinating this request" };
-        let needed = client.request.level.need(self.topology.replicas(client.request.key.token()).len());
-        let missing = vec![(self.label(client.coordinator), why.into())];
+        let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
+        let missing = vec![(self.world.label(client.coordinator), why.into())];
         let error = match client.request.op {
             ClientOp::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
             _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
@@ -403,7 +414,7 @@ impl Cluster {
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.clients.open.remove(&id) else { return };
         let PendingClient { coordinator, request: ClientRequest { key, op, .. }, started, .. } = *client;
-        let took = self.now.since(started);
+        let took = self.world.now.since(started);
 
         let counts = &mut self.clients.counts;
         let status = OpStatus::of(&answer);
@@ -420,7 +431,7 @@ impl Cluster {
             recorder.on_end(&self.world, id, &key, what, &answer);
             recorder.on_losses(&self.world, id, &self.checkers.acks);
         }
-        self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.event_at(coordinator, "answer") });
+        self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.world.event_at(coordinator, "answer") });
 
         if !self.on_workload_answer(id, &answer, took) {
             self.clients.answers.insert(id, answer);
@@ -432,7 +443,7 @@ impl Cluster {
 
     /// Describes why the log of a node takes no writes. The text is empty if it takes them.
     pub(super) fn log_state(&self, id: NodeId) -> &'static str {
-        match self.log_error(id) {
+        match self.world.log_error(id) {
             Some(error) if error.code() == ErrorCode::DiskFull => "read-only, its disk is full",
             Some(_) => FLUSH_FAILED,
             None => "",
@@ -441,12 +452,12 @@ impl Cluster {
 
     /// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.
     fn why_silent(&self, id: NodeId, coordinator: Option<NodeId>, otherwise: Cow<'static, str>) -> Cow<'static, str> {
-        let cut_off = coordinator.filter(|from| self.are_partitioned(*from, id));
-        match self.nodes.get(&id) {
+        let cut_off = coordinator.filter(|from| self.world.are_partitioned(*from, id));
+        match self.world.nodes.get(&id) {
             Some(host) if host.process.is_none() => "down".into(),
             Some(host) if !host.is_serving() => "starting".into(),
-            Some(_) if self.faults.is_paused(id) => "paused".into(),
-            _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", self.label(from)).into()),
+            Some(_) if self.world.faults.is_paused(id) => "paused".into(),
+            _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", self.world.label(from)).into()),
         }
     }
 }
@@ -459,11 +470,11 @@ struct CoordinatorFacts<'a> {
 
 impl NodeFacts for CoordinatorFacts<'_> {
     fn name(&self, node: NodeId) -> String {
-        self.cluster.label(node)
+        self.cluster.world.label(node)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.cluster.is_believed_alive(self.coordinator, node)
+        self.cluster.world.is_believed_alive(self.coordinator, node)
     }
 
     fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {

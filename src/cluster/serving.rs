@@ -52,7 +52,7 @@ impl Cluster {
             return self.step();
         }
 
-        self.world.now = self.now.max(until);
+        self.world.now = self.world.now.max(until);
         self.log_clock();
         false
     }
@@ -85,8 +85,8 @@ impl Cluster {
     fn merge_pages(&self, range: TokenRange, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, Option<Token>) {
         let mut pages = Vec::new();
         let mut next: Option<Token> = None;
-        for id in self.nodes.keys() {
-            let (page, has_more) = self.list_node(*id, range, after, limit);
+        for id in self.world.nodes.keys() {
+            let (page, has_more) = self.world.list_node(*id, range, after, limit);
             if has_more && let Some(last) = page.last() {
                 let cut_at = last.key.token();
                 next = Some(next.map_or(cut_at, |earlier| earlier.min(cut_at)));
@@ -98,13 +98,13 @@ impl Cluster {
 
     /// Returns the statistics that need no scan of the keys.
     pub(crate) fn quick_stats(&self) -> QuickStats {
-        let is_on_disk = self.dir.directory.is_locked();
-        let mut total = QuickStats { nodes: self.nodes.len(), is_on_disk, ..QuickStats::default() };
-        for (_, process) in self.processes() {
+        let is_on_disk = self.world.dir.directory.is_locked();
+        let mut total = QuickStats { nodes: self.world.nodes.len(), is_on_disk, ..QuickStats::default() };
+        for (_, process) in self.world.processes() {
             let stats = process.replica().store().stats();
             total.nodes_up += 1;
             // A node that has not heard of a clearing yet still holds the cleared keys.
-            if process.replica().topology().record().cleared_before >= self.topology.record().cleared_before {
+            if process.replica().topology().record().cleared_before >= self.world.topology.record().cleared_before {
                 total.held.add(&stats.databases);
             }
             total.log_bytes += stats.log_bytes;

@@ -24,7 +24,7 @@ impl Cluster {
         timer: &mut WaitTimer,
     ) -> Poll<Result<Vec<String>, Error>> {
         // The leader may never hear of a node, for example behind a partition, so that part of the wait has a timeout.
-        let may_hear = self.now.since(timer.since) < LEADER_TIMEOUT;
+        let may_hear = self.world.now.since(timer.since) < LEADER_TIMEOUT;
         let is_over = !self.is_settling(started, may_hear);
         let result = ready!(self.poll_change(timer, is_over));
 
@@ -54,22 +54,22 @@ impl Cluster {
 
         if let Some((percent, needs)) = blocker {
             let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
-            notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", self.label(id))));
+            notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", self.world.label(id))));
         }
         Poll::Ready(Ok(notes))
     }
 
     /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
     pub(crate) fn is_at_rest(&self) -> bool {
-        let all = || self.nodes.keys().copied();
-        let is_believed = |node| all().all(|observer| observer == node || self.is_believed_alive(observer, node));
-        let is_quiet = self.ring_change().is_none() && self.faults.slow_until <= self.now;
+        let all = || self.world.nodes.keys().copied();
+        let is_believed = |node| all().all(|observer| observer == node || self.world.is_believed_alive(observer, node));
+        let is_quiet = self.ring_change().is_none() && self.world.faults.slow_until <= self.world.now;
         is_quiet && all().all(|node| self.is_settled(node) && is_believed(node))
     }
 
     /// Returns true if all nodes that are up have the same view of the membership.
     pub(crate) fn is_agreed(&self) -> bool {
-        let mut views = self.agents().map(|(_, agent)| believed(agent, self.monotonic()));
+        let mut views = self.world.agents().map(|(_, agent)| believed(agent, self.world.monotonic()));
         views.next().is_none_or(|first| views.all(|view| view == first))
     }
 
@@ -77,32 +77,34 @@ impl Cluster {
     fn is_settling(&self, started: &[NodeId], may_hear: bool) -> bool {
         let has_work = |leader: &Agent| {
             let is_unheard = started.iter().any(|id| !self.is_heard_by(leader, *id));
-            leader.next_task(self.monotonic()).is_some() || (may_hear && is_unheard)
+            leader.next_task(self.world.monotonic()).is_some() || (may_hear && is_unheard)
         };
 
         if self.ring_change().is_some() {
             return true;
         }
         // Without a leader the wait goes on, and `poll_change` ends it if none is elected.
-        self.processes().any(|(id, _)| !self.is_settled(id)) && self.leader_agent().is_none_or(has_work)
+        self.world.processes().any(|(id, _)| !self.is_settled(id)) && self.world.leader_agent().is_none_or(has_work)
     }
 
     fn is_settled(&self, id: NodeId) -> bool {
-        let Some(replica) = self.process(id).map(|process| process.replica()) else { return false };
+        let Some(replica) = self.world.process(id).map(|process| process.replica()) else { return false };
         let condition = replica.condition();
-        !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == self.topology.epoch()
+        !condition.has_foreign_data
+            && !condition.recovering
+            && replica.topology().epoch() == self.world.topology.epoch()
     }
 
     /// Returns true if gossip has brought the node's own report to the leader, and the node has the current topology.
     fn is_heard_by(&self, leader: &Agent, id: NodeId) -> bool {
-        let own = self.agent(id).map(|agent| agent.membership().self_report(id));
-        own.is_some_and(|own| own == leader.membership().self_report(id) && own.epoch == self.topology.epoch())
+        let own = self.world.agent(id).map(|agent| agent.membership().self_report(id));
+        own.is_some_and(|own| own == leader.membership().self_report(id) && own.epoch == self.world.topology.epoch())
     }
 
     /// Describes the outcome of a leader's task, if the operator should know it.
     fn task_note(&self, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
         let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
-        let label = self.label(id);
+        let label = self.world.label(id);
         let is_restore = matches!(task, LeaderTask::Restore(_));
         let limited = self.limitation(id);
 
@@ -123,7 +125,7 @@ impl Cluster {
                 }
             }
             ChangeOutcome::Aborted { silent } => {
-                let other = self.label(silent);
+                let other = self.world.label(silent);
                 if is_restore {
                     format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}")
                 } else {
@@ -135,18 +137,18 @@ impl Cluster {
 
     /// Describes a node that no leader has been able to help yet.
     fn waiting_note(&self, id: NodeId) -> String {
-        let label = self.label(id);
-        if self.is_down(id) {
+        let label = self.world.label(id);
+        if self.world.is_down(id) {
             return format!("{label} has gone down again");
         }
-        if !self.is_recovering(id) {
+        if !self.world.is_recovering(id) {
             return format!("{label} is serving, but no leader has heard from it yet");
         }
 
         let limited = self.limitation(id);
-        let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));
-        let awaited = self.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
-        let voters = self.labels_of(&self.missing_voters());
+        let leader = self.world.leader_agent().filter(|leader| self.is_heard_by(leader, id));
+        let awaited = self.world.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
+        let voters = self.world.labels_of(&self.world.missing_voters());
         let (nodes, why) = if !awaited.is_empty() {
             (awaited, NOBODY_KNOWS)
         } else if !voters.is_empty() {
@@ -161,7 +163,7 @@ impl Cluster {
 
     /// Says what a recovering node does not do.
     fn limitation(&self, id: NodeId) -> &'static str {
-        if self.has_lost_vote(id) {
+        if self.world.has_lost_vote(id) {
             "has lost data and serves no requests"
         } else {
             "may have lost data and accepts only writes"

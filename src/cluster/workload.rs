@@ -114,7 +114,7 @@ impl Cluster {
     /// # Errors
     /// E135 without nodes, E401 for no clients or more than [`MAX_CLIENTS`], E203 while other clients run.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        if self.nodes.is_empty() {
+        if self.world.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
         if !(1..=MAX_CLIENTS).contains(&options.clients) {
@@ -128,7 +128,7 @@ impl Cluster {
         self.workload.running = Some(SimulatedClients {
             options,
             rng: self.streams.stream(&format!("clients {}", self.workload.runs)),
-            started: self.now,
+            started: self.world.now,
             waiting: BTreeMap::new(),
             active: options.clients,
             writes_begun: 0,
@@ -139,7 +139,7 @@ impl Cluster {
         });
 
         for _ in 0..options.clients {
-            self.queue.schedule(self.now, SimEvent::ClientTurn);
+            self.queue.schedule(self.world.now, SimEvent::ClientTurn);
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
 
 /// The state of a cluster at one moment: hosts, network and faults. Only the [`Cluster`](super::Cluster) changes it.
 #[derive(Debug)]
-pub struct World {
+pub(crate) struct World {
     pub(crate) config: ClusterConfig,
     pub(crate) dir: ClusterDir,
     pub(crate) now: Time,
@@ -52,19 +52,9 @@ pub struct World {
 }
 
 impl World {
-    /// Returns the configuration. In a recovered cluster, `copies` and `vnodes` come from the directory.
-    pub fn config(&self) -> &ClusterConfig {
-        &self.config
-    }
-
     /// Returns the current latency of messages.
     pub fn latency(&self) -> &Latency {
         self.network.latency()
-    }
-
-    /// Returns the virtual time.
-    pub fn now(&self) -> Time {
-        self.now
     }
 
     /// Returns the newest version that a node has issued or found.

@@ -14,14 +14,14 @@ use crate::storage::store::Store;
 
 impl Cluster {
     pub(super) fn check_control_plane(&self, report: &mut CheckReport) {
-        self.check_elections(report);
+        self.world.check_elections(report);
         self.check_views(report);
-        self.check_chain(report);
+        self.world.check_chain(report);
 
         let Some(observer) = &self.checkers.observer else { return };
         let values = &self.checkers.values;
-        let losses = self.nodes.keys().flat_map(|node| self.checkers.losses_of(self, *node));
-        report.violations.extend(self.sentences(losses));
+        let losses = self.world.nodes.keys().flat_map(|node| self.checkers.losses_of(&self.world, *node));
+        report.violations.extend(self.world.sentences(losses));
         report.checked.extend([
             ("watched", observer.memberships.beliefs),
             ("watched ELECT-1", observer.elections.promises),
@@ -39,38 +39,42 @@ impl Cluster {
     /// MEM-1 to MEM-5: checks the view of each node.
     fn check_views(&self, report: &mut CheckReport) {
         let mut checker = MembershipChecker::default();
-        for (&id, host) in self.nodes.iter() {
+        for (&id, host) in self.world.nodes.iter() {
             let is_full = host.full_disk().is_some();
-            let logged = if is_full { self.incarnation_on_disk(id) } else { self.store(id).map(Store::incarnation) };
+            let logged =
+                if is_full { self.world.incarnation_on_disk(id) } else { self.world.store(id).map(Store::incarnation) };
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
             // Other nodes may remember an incarnation from a disk that was corrupted or removed since.
-            checker.on_disk(id, self.had_incarnations.get(&id).copied().unwrap_or_default());
+            checker.on_disk(id, self.world.had_incarnations.get(&id).copied().unwrap_or_default());
         }
 
         // Views must be equal only after gossip has had time to spread the last change.
-        let is_calm = self.has_passed(self.faults.last_disruption, self.belief_bound()) && self.ring_change().is_none();
+        let is_calm = self.world.has_passed(self.world.faults.last_disruption, self.world.belief_bound())
+            && self.ring_change().is_none();
         let mut findings = Vec::new();
         let mut calm_views = Vec::new();
-        for (id, agent) in self.agents() {
+        for (id, agent) in self.world.agents() {
             let is_removed = |node| is_removed(agent.adopted(), node);
-            let mut view = believed(agent, self.monotonic());
+            let mut view = believed(agent, self.world.monotonic());
             // A node that is joining or about to go may have no log.
-            view.retain(|belief| self.nodes.contains_key(&belief.node) || is_removed(belief.node));
+            view.retain(|belief| self.world.nodes.contains_key(&belief.node) || is_removed(belief.node));
 
-            let is_well = |node| self.is_well(id, node);
-            let is_gone = |node| self.is_gone(id, node);
+            let is_well = |node| self.world.is_well(id, node);
+            let is_gone = |node| self.world.is_gone(id, node);
             findings.extend(checker.on_view(id, &view, &GroundTruth { is_removed, is_well, is_gone }));
-            if is_calm && self.is_well(id, id) {
+            if is_calm && self.world.is_well(id, id) {
                 calm_views.push((id, view));
             }
         }
         findings.extend(checker.on_calm(&calm_views));
         // The disk of a removed node is gone, and with it the proof of its incarnation.
-        findings.retain(|found| found.invariant != "MEM-3" || found.nodes.iter().all(|id| self.nodes.contains_key(id)));
-        report.add("MEM-1 to MEM-4", checker.beliefs, self.sentences(findings));
+        findings.retain(|found| {
+            found.invariant != "MEM-3" || found.nodes.iter().all(|id| self.world.nodes.contains_key(id))
+        });
+        report.add("MEM-1 to MEM-4", checker.beliefs, self.world.sentences(findings));
 
-        let results = self.running().map(|(_, label, process)| {
+        let results = self.world.running().map(|(_, label, process)| {
             let heard = process.damaged_heard;
             let dropped = process.agent().membership().dropped();
             (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))

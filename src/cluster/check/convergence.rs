@@ -10,23 +10,24 @@ impl Cluster {
     /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
     /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
     pub fn unfinished_work(&self, absent: &[String]) -> Option<String> {
-        let members = self.topology.record().members.iter();
+        let members = self.world.topology.record().members.iter();
         let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
         let present: Vec<NodeId> = present.map(|member| member.id).collect();
-        if self.ring_members().is_empty() {
+        if self.world.ring_members().is_empty() {
             // The last node has left, so there is nobody to elect.
             return None;
         }
-        if !self.ready_leader().is_some_and(|leader| present.contains(&leader)) {
+        if !self.world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
             return Some("there is no leader".to_owned());
         }
-        if self.topology.stage().is_some() || (absent.is_empty() && !self.has_no_change()) {
+        if self.world.topology.stage().is_some() || (absent.is_empty() && !self.has_no_change()) {
             return Some("a ring change has not finished".to_owned());
         }
 
-        let work = |node| self.work_of(node, &present, absent).map(|work| format!("{} {work}", self.label(node)));
+        let work =
+            |node| self.world.work_of(node, &present, absent).map(|work| format!("{} {work}", self.world.label(node)));
         let nodes = || present.iter().copied();
-        nodes().find_map(work).or_else(|| nodes().find_map(|node| self.difference(node, &present)))
+        nodes().find_map(work).or_else(|| nodes().find_map(|node| self.world.difference(node, &present)))
     }
 }
 

@@ -26,16 +26,16 @@ impl Cluster {
         let world = &self.world;
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
-        let unreadable = self.nodes.keys().copied().filter(|id| !self.is_readable(*id)).collect();
+        let unreadable = self.world.nodes.keys().copied().filter(|id| !self.world.is_readable(*id)).collect();
         let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
 
         // KV-4 covers the values that reads have returned, and those that are stored.
         let mut values = acks.reads;
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
-        for (id, label, process) in self.running().filter(|(id, ..)| self.is_readable(*id)) {
+        for (id, label, process) in self.world.running().filter(|(id, ..)| self.world.is_readable(*id)) {
             let cleared_before = process.replica().topology().record().cleared_before;
-            let read = self.each_version(id, &mut |key, entry| {
+            let read = self.world.each_version(id, &mut |key, entry| {
                 values += 1;
                 let copy = || format!("{label} holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
@@ -54,8 +54,8 @@ impl Cluster {
             }
         }
 
-        let record = self.topology.record();
-        let live = || acks.live(self.latest_clock());
+        let record = self.world.topology.record();
+        let live = || acks.live(self.world.latest_clock());
         if self.ring_change().is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
@@ -77,14 +77,16 @@ impl Cluster {
         }
 
         census.check_acknowledged(report);
-        report.add("KV-4", if self.is_served { 0 } else { values }, unwritten);
+        report.add("KV-4", if self.world.is_served { 0 } else { values }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
 
     /// Returns true if a repair has reached every node, and there was no write, hint, start, stop or ring change since.
     fn must_be_equal(&self) -> bool {
         self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_put < since && self.faults.last_disruption <= since && epoch == self.topology.epoch()
+            self.checkers.last_put < since
+                && self.world.faults.last_disruption <= since
+                && epoch == self.world.topology.epoch()
         })
     }
 }

@@ -66,12 +66,12 @@ impl Cluster {
     pub fn watch(&mut self, on: bool) {
         self.checkers.observer = on.then(|| {
             let mut observer = Box::<Observer>::default();
-            observer.moves.insert(self.topology.record());
-            for &node in self.nodes.keys() {
-                observer.elections.first_term = observer.elections.first_term.max(self.term_of(node));
+            observer.moves.insert(self.world.topology.record());
+            for &node in self.world.nodes.keys() {
+                observer.elections.first_term = observer.elections.first_term.max(self.world.term_of(node));
                 // The observer has not seen how the node got its present versions.
                 let confirmations = observer.confirmed.entry(node).or_default();
-                for (key, version) in &self.versions_at(node) {
+                for (key, version) in &self.world.versions_at(node) {
                     confirmations.on_held(key, Some(*version));
                 }
             }

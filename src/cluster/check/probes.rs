@@ -98,7 +98,7 @@ impl Cluster {
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
-            (Probe::Cleared, u64::from(self.topology.record().cleared_before > Version::ZERO)),
+            (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),
             (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, self.checkers.values.stale),
         ];

@@ -46,26 +46,26 @@ fn key() -> Key {
 }
 
 fn store(cluster: &Cluster, id: NodeId) -> &Store {
-    cluster.nodes.get(&id).unwrap().process.as_ref().unwrap().replica().store()
+    cluster.world.nodes.get(&id).unwrap().process.as_ref().unwrap().replica().store()
 }
 
 fn owners(cluster: &Cluster) -> Vec<NodeId> {
-    cluster.topology.replicas(key().token()).as_slice().to_vec()
+    cluster.world.topology.replicas(key().token()).as_slice().to_vec()
 }
 
 fn stranger(cluster: &Cluster) -> NodeId {
     let owners = owners(cluster);
-    cluster.nodes.keys().copied().find(|id| !owners.contains(id)).unwrap()
+    cluster.world.nodes.keys().copied().find(|id| !owners.contains(id)).unwrap()
 }
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
-    let version = Version { time: cluster.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
+    let version = Version { time: cluster.world.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
     Entry { value: Some(Arc::from(value.as_bytes())), version, expires: None }
 }
 
 fn forget(cluster: &Cluster, id: NodeId) {
     let range = TokenRange { first: key().token(), last: key().token() };
-    store(cluster, id).discard(cluster.topology.epoch(), &[range]).unwrap();
+    store(cluster, id).discard(cluster.world.topology.epoch(), &[range]).unwrap();
 }
 
 /// The invariants that are violated.
@@ -86,7 +86,7 @@ fn detects_misplaced_copy() {
     let mut cluster = cluster();
     let (at, entry) = (stranger(&cluster), entry(&cluster, "value"));
     cluster.checkers.acks.on_write(&key(), &entry);
-    store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
+    store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
 }
 
@@ -98,10 +98,10 @@ fn detects_missing_copy_and_lost_key() {
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
     forget(&cluster, owners[1]);
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"]);
-    let label = cluster.label(stranger(&cluster));
+    let label = cluster.world.label(stranger(&cluster));
     cluster.kill(&label).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "MOVE-6"], "a node that never had it is no excuse");
-    let label = cluster.label(owners[0]);
+    let label = cluster.world.label(owners[0]);
     cluster.kill(&label).unwrap();
     assert!(!found(&mut cluster).contains(&"KV-1".to_owned()), "one that may have it is");
     assert!(cluster.check().notes.iter().any(|note| note.contains("only on nodes that are down")));
@@ -111,7 +111,7 @@ fn detects_missing_copy_and_lost_key() {
 fn detects_unwritten_value() {
     let mut cluster = cluster();
     let (at, entry) = (owners(&cluster)[0], entry(&cluster, "forged"));
-    store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
+    store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-4"]);
 }
 
@@ -119,7 +119,7 @@ fn detects_unwritten_value() {
 fn detects_value_with_wrong_version() {
     let mut cluster = cluster();
     let (at, entry) = (owners(&cluster)[0], entry(&cluster, "value"));
-    store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
+    store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-4"]);
 }
 
@@ -135,25 +135,25 @@ fn detects_resurrected_key() {
     let entry = Entry { version: old, ..entry(&cluster, "value") };
     cluster.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
-    store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
+    store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "KV-7"]);
 }
 
 #[test]
 fn detects_epoch_mismatch() {
     let mut cluster = cluster();
-    let mut record = cluster.topology.record().clone();
+    let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     let topology = Arc::new(Topology::new(record));
-    let replica = cluster.nodes.get(&NodeId(2)).unwrap().process.as_ref().unwrap().replica();
-    replica.stage(cluster.now, &Request::Fence { topology }).unwrap();
+    let replica = cluster.world.nodes.get(&NodeId(2)).unwrap().process.as_ref().unwrap().replica();
+    replica.stage(cluster.world.now, &Request::Fence { topology }).unwrap();
     assert_eq!(found(&mut cluster), ["RING-7"]);
 }
 
 #[test]
 fn detects_ring_mismatch() {
     let mut cluster = cluster();
-    let mut record = cluster.topology.record().clone();
+    let mut record = cluster.world.topology.record().clone();
     record.members.pop();
     cluster.world.topology = Arc::new(Topology::new(record));
     let found = found(&mut cluster);
@@ -308,7 +308,7 @@ fn detects_accepted_corrupt_gossip() {
 #[test]
 fn detects_ring_change_without_stages() {
     let mut cluster = cluster();
-    let mut record = cluster.topology.record().clone();
+    let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     record.members.pop();
     cluster.world.topology = Arc::new(Topology::new(record));
@@ -319,17 +319,17 @@ fn detects_ring_change_without_stages() {
 fn joining(stage: Stage) -> (Cluster, Key, Vec<NodeId>, NodeId) {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
-    while cluster.topology.stage() != Some(stage) {
+    while cluster.world.topology.stage() != Some(stage) {
         assert!(cluster.step());
         assert_eq!(found(&mut cluster), Vec::<String>::new());
     }
-    let record = cluster.topology.record();
+    let record = cluster.world.topology.record();
     let (_, members) = record.change.as_ref().unwrap();
     let next = Ring::new(members, record.copies);
-    let joiner = *cluster.nodes.keys().last().unwrap();
+    let joiner = *cluster.world.nodes.keys().last().unwrap();
     let mut keys = (0..20).map(|n: u32| Key::new(n.to_string()).unwrap());
     let key = keys.find(|key| next.owners(key.token()).contains(joiner)).unwrap();
-    let old = cluster.topology.ring().owners(key.token()).as_slice().to_vec();
+    let old = cluster.world.topology.ring().owners(key.token()).as_slice().to_vec();
     (cluster, key, old, joiner)
 }
 
@@ -350,7 +350,7 @@ fn detects_write_confirmed_only_by_old_ring() {
     let mut told = AckedWrite::new(&entry, old, old);
     cluster.checkers.acks.acknowledged(&key, told.clone());
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
-    told.guarantee = Some((cluster.topology.epoch(), Level::Quorum));
+    told.guarantee = Some((cluster.world.topology.epoch(), Level::Quorum));
     told.version.counter += 1;
     cluster.checkers.acks.acknowledged(&key, told);
     assert!(found(&mut cluster).contains(&"MOVE-1".to_owned()));
@@ -374,7 +374,7 @@ fn detects_early_drop_by_old_owner() {
 fn write_behind(cluster: &mut Cluster, value: &str) -> Entry {
     let (entry, node) = (entry(cluster, value), owners(cluster)[0]);
     cluster.checkers.acks.on_write(&key(), &entry);
-    store(cluster, node).absorb(cluster.topology.epoch(), &key(), &entry).unwrap();
+    store(cluster, node).absorb(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     entry
 }
 
@@ -407,7 +407,7 @@ fn detects_skew_loss_without_skew() {
     let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
     cluster.put(b"7", b"early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();
-    let others: Vec<String> = cluster.members().into_iter().filter(|label| label != "a").collect();
+    let others: Vec<String> = cluster.world.members().into_iter().filter(|label| label != "a").collect();
     for label in &others {
         cluster.put(b"7", b"late", &via(label)).unwrap();
     }
@@ -422,7 +422,7 @@ fn detects_misdirected_and_miscounted_hints() {
     let mut cluster = cluster();
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
-    let now = cluster.now;
+    let now = cluster.world.now;
     cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
     assert_eq!(found(&mut cluster), ["HINT-2"]);
     cluster.clients.hints_of_gone.created += 1;

@@ -15,8 +15,8 @@ fn open(disk: Arc<dyn Disk>) -> Result<Cluster, Error> {
 /// FORMAT says what there is.
 fn assert_noted(cluster: &mut Cluster, when: &str) {
     assert_eq!(cluster.check().violations, Vec::<String>::new(), "{when}");
-    let noted = cluster.dir.directory.expect_no_nodes().is_err();
-    assert_eq!(noted, !cluster.nodes.is_empty(), "{when}");
+    let noted = cluster.world.dir.directory.expect_no_nodes().is_err();
+    assert_eq!(noted, !cluster.world.nodes.is_empty(), "{when}");
 }
 
 /// Nodes come to an empty cluster, and go until it is empty; `look` is shown it on the way.

@@ -51,7 +51,7 @@ pub const EVENT_KINDS: [(&str, &str); 32] = [
 impl Cluster {
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
     pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
-        let node = node.map(|label| self.find(label)).transpose()?;
+        let node = node.map(|label| self.world.find(label)).transpose()?;
         Ok(self.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
     }
 
@@ -60,7 +60,7 @@ impl Cluster {
     /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
     pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
         let before = self.trace.total();
-        let until = self.now.plus(STEP_TIMEOUT);
+        let until = self.world.now.plus(STEP_TIMEOUT);
         while self.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
             self.step();
         }
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     fn event_report(&self, event: &TraceEvent) -> EventReport {
-        let peer = event.peer.map(|peer| self.label(peer));
+        let peer = event.peer.map(|peer| self.world.label(peer));
         // A leader's task is about the peer, which then is the subject of the sentence.
         let is_task = event.kind == "change" && event.what != TAKEN_OVER;
         let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
@@ -87,7 +87,7 @@ impl Cluster {
         });
 
         let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
-        let node = event.node.map(|node| self.label(node));
+        let node = event.node.map(|node| self.world.label(node));
         EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
     }
 
@@ -100,23 +100,23 @@ impl Cluster {
         answer: Result<OpReport, Error>,
     ) -> Result<Explanation, Error> {
         self.record(|recorder, _| recorder.on_explained(id));
-        let placement = self.locate(key)?;
+        let placement = self.world.locate(key)?;
         let (coordinator, messages) = self.messages_of(id);
 
         let was_skipped = |label: &&String| {
-            let is_dead = |(coordinator, node)| !self.is_believed_alive(coordinator, node);
+            let is_dead = |(coordinator, node)| !self.world.is_believed_alive(coordinator, node);
             let was_never_asked = messages.iter().all(|message| message.to != **label);
-            was_never_asked && coordinator.zip(self.find(label).ok()).is_some_and(is_dead)
+            was_never_asked && coordinator.zip(self.world.find(label).ok()).is_some_and(is_dead)
         };
         let hints = self.trace.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
         Ok(Explanation {
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
-            hinted: self.labels_of(hints.flat_map(|event| &event.peer)),
+            hinted: self.world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
-            levels: self.config.levels,
-            coordinator: coordinator.map_or_else(String::new, |node| self.label(node)),
+            levels: self.world.config.levels,
+            coordinator: coordinator.map_or_else(String::new, |node| self.world.label(node)),
             started,
-            took: self.now.since(started),
+            took: self.world.now.since(started),
             messages,
             answer,
         })
@@ -140,8 +140,8 @@ impl Cluster {
             let message = |from, to, end| TracedMessage {
                 sent: at,
                 end,
-                from: self.label(from),
-                to: self.label(to),
+                from: self.world.label(from),
+                to: self.world.label(to),
                 what,
                 version,
             };
@@ -151,8 +151,8 @@ impl Cluster {
                 ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
                 ("deliver" | "drop" | "cut", Some(peer)) => {
                     // The trace does not number messages, so this ends the oldest one in flight that matches.
-                    let from = self.label(peer);
-                    let to = self.label(node);
+                    let from = self.world.label(peer);
+                    let to = self.world.label(node);
                     let is_match = |sent: &TracedMessage| {
                         sent.from == from && sent.to == to && sent.what == what && sent.end == MessageEnd::InFlight
                     };

@@ -148,15 +148,15 @@ impl Cluster {
             by_node.entry(*node).or_default().push(stats.report(kind.name()));
         }
 
-        let label = |node| self.label(node);
-        let stores: Vec<_> = self.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let label = |node| self.world.label(node);
+        let stores: Vec<_> = self.world.processes().map(|(_, process)| process.replica().store().stats()).collect();
         let losses =
-            |all: &HiddenWrites| LossesReport { count: all.count, newest: self.lost_writes(all.newest.iter()) };
+            |all: &HiddenWrites| LossesReport { count: all.count, newest: self.world.lost_writes(all.newest.iter()) };
         MetricsReport {
             operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
             nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
             in_flight: self.clients.counts().in_flight,
-            messages: self.network.counts(),
+            messages: self.world.network.counts(),
             late_answers: metrics.late_answers,
             read_repairs: metrics.read_repairs,
             repairs: self.changes.repairs,
@@ -171,7 +171,7 @@ impl Cluster {
     /// Returns the hint counts of all processes, including those that have ended.
     pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
         let mut counts = self.clients.hints_of_gone.clone();
-        for (_, process) in self.processes() {
+        for (_, process) in self.world.processes() {
             counts.add(&process.node.hints().counts());
         }
         counts

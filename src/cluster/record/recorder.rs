@@ -60,14 +60,15 @@ impl Cluster {
         let mut only_counted = 0;
         if let Some(Recorder { transcript, tape, typed, .. }) = self.recorder.as_deref() {
             events.extend(transcript.iter().map(|(_, event)| event.clone()));
-            events.extend(tape.events(self.now).chain(typed.events.iter().cloned()));
+            events.extend(tape.events(self.world.now).chain(typed.events.iter().cloned()));
             only_counted = tape.only_counted();
         }
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
 
-        let seed = Some(self.config.seed.to_string());
+        let seed = Some(self.world.config.seed.to_string());
         let event_hash = Some(format!("{:016x}", self.event_hash()));
-        let header = RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.now, only_counted };
+        let header =
+            RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.world.now, only_counted };
         Recording { header, events }
     }
 

@@ -170,9 +170,9 @@ impl Cluster {
         let mut partition = Partition { sides: Vec::new(), is_one_way };
         let mut named = BTreeSet::new();
         for side in sides {
-            let nodes = side.iter().map(|label| self.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
+            let nodes = side.iter().map(|label| self.world.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
             if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
-                return Err(Error::TwoSides { label: self.label(*twice) });
+                return Err(Error::TwoSides { label: self.world.label(*twice) });
             }
             partition.sides.push(nodes);
         }
@@ -180,18 +180,18 @@ impl Cluster {
         let what = if is_one_way { "partition, one way: side" } else { "partition: side" };
         for (side, number) in partition.sides.iter().zip(1..) {
             for &node in side {
-                self.note(TraceEvent { what, number, ..self.event_at(node, "fault") });
+                self.note(TraceEvent { what, number, ..self.world.event_at(node, "fault") });
             }
         }
 
-        let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
-        let fault = self.partition_fault(&partition);
+        let bystanders = self.world.labels_of(self.world.nodes.keys().filter(|node| !named.contains(node)));
+        let fault = self.world.partition_fault(&partition);
 
-        if !self.faults.partitions.contains(&partition) {
+        if !self.world.faults.partitions.contains(&partition) {
             self.world.faults.partitions.push(partition);
         }
-        self.world.faults.changed = self.now;
-        self.world.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
+        self.world.faults.changed = self.world.now;
+        self.world.network.cuts = self.world.faults.partitions.iter().flat_map(Partition::cuts).collect();
         self.checkers.on_faults_changed(&self.world);
 
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
@@ -228,14 +228,14 @@ impl Cluster {
     fn override_latency(&mut self, latency: Option<Latency>) {
         self.world.network.set_latency(latency.clone());
         self.world.faults.latency = latency;
-        self.note_fault(None, "latency", 0, self.faults.latency.is_some());
+        self.note_fault(None, "latency", 0, self.world.faults.latency.is_some());
     }
 
     /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
     pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
         // The fault outlives the process, so it can be ended while the node is down.
-        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        let id = if is_on { self.world.find_running(label) } else { self.world.find(label) }?;
 
         set_or_remove(&mut self.world.faults.slow, id, is_on.then_some(factor));
         self.world.network.set_slow(id, factor);
@@ -246,14 +246,14 @@ impl Cluster {
     /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
     pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
         let is_on = us != 0;
-        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        let id = if is_on { self.world.find_running(label) } else { self.world.find(label) }?;
         self.set_clock(id, us);
         Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
     }
 
     /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
     pub fn skew_all(&mut self, us: i64) {
-        for id in self.ids_where(|_, _| true) {
+        for id in self.world.ids_where(|_, _| true) {
             self.set_clock(id, us);
         }
     }
@@ -280,7 +280,7 @@ impl Cluster {
 
     /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
-        let id = self.find(label)?;
+        let id = self.world.find(label)?;
         let is_on = fault.is_some();
         set_or_remove(&mut self.world.faults.disks, id, fault);
         self.apply_disk_fault(id);
@@ -302,9 +302,9 @@ impl Cluster {
 
     /// Passes a node's disk fault to its disk wrapper.
     pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
-        let disk = self.world.dir.disk_of(&self.label(id));
+        let disk = self.world.dir.disk_of(&self.world.label(id));
         disk.clear_faults();
-        match self.faults.disks.get(&id) {
+        match self.world.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
             Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),
             // A slow disk fails nothing. `schedule_commit` makes its commits take longer.
@@ -314,8 +314,8 @@ impl Cluster {
 
     /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
     pub fn pause(&mut self, label: &str) -> Result<FaultReport, Error> {
-        let id = self.find_running(label)?;
-        if self.faults.is_paused(id) {
+        let id = self.world.find_running(label)?;
+        if self.world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
 
@@ -327,7 +327,7 @@ impl Cluster {
 
     /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
     pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
         let inbox = self.world.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
         self.note_fault(Some(id), "pause", waited, false);
@@ -367,7 +367,7 @@ impl Cluster {
         {
             self.world.network.arrived(false);
             self.record(|recorder, world| recorder.on_arrive(world, &envelope, number, "drop"));
-            self.note(envelope.describe(self.event_at(envelope.to, "drop"), envelope.from));
+            self.note(envelope.describe(self.world.event_at(envelope.to, "drop"), envelope.from));
         }
     }
 
@@ -375,7 +375,7 @@ impl Cluster {
     ///
     /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
     pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
         self.world.faults.kills.insert(id, (at, power_loss));
         self.note_fault(Some(id), at.description(), 0, true);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
@@ -398,13 +398,13 @@ impl Cluster {
 
     /// Kills a node or cuts its power. Returns false if it was down already, or if its files could not be cut.
     fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
-        let label = self.label(node);
+        let label = self.world.label(node);
         if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
     }
 
     /// Sets a trap. It replaces one that waits for the same type of message at the same node.
     pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
-        let node = self.find(&trap.node)?;
+        let node = self.world.find(&trap.node)?;
         self.world.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
         self.world.faults.traps.push((node, trap));
         Ok(())
@@ -426,13 +426,13 @@ impl Cluster {
             TrapEffect::Repeat(more) => {
                 self.world.network.count_duplicate();
                 let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
-                self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
+                self.queue.schedule(self.world.now.plus(delay).plus(more), duplicate);
                 Some(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
                 let wait = if node == envelope.to { delay.plus(Time(1)) } else { Time(0) };
-                self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                self.queue.schedule(self.world.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
@@ -470,7 +470,7 @@ impl Cluster {
     pub(crate) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
         if self.crash(node, power_loss) {
             self.checkers.hit(Probe::CrashAtMessage, 1);
-            self.queue.schedule(self.now.plus(down_for), SimEvent::Reboot { node });
+            self.queue.schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
         }
     }
 
@@ -491,7 +491,7 @@ impl Cluster {
 
     /// Ends the faults of `scope`, and reports them.
     pub fn heal(&mut self, scope: HealScope) -> HealReport {
-        let ended: Vec<Fault> = self.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+        let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
 
         // Paused nodes resume last, so that they find the cluster healthy.
         let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
@@ -500,21 +500,21 @@ impl Cluster {
         }
 
         // During a partition each side keeps its own version, so no write is lost yet.
-        let is_whole = self.faults.partitions.is_empty();
+        let is_whole = self.world.faults.partitions.is_empty();
         let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
 
         // Healing restarts no node, so the operator is told which ones still need a restart.
         let mut notes = Vec::new();
         if matches!(scope, HealScope::Disk | HealScope::All) {
-            notes.extend(self.nodes.keys().filter_map(|id| self.stopped_log_note(*id)));
+            notes.extend(self.world.nodes.keys().filter_map(|id| self.stopped_log_note(*id)));
         }
         if scope == HealScope::All {
-            for label in self.down_nodes() {
+            for label in self.world.down_nodes() {
                 notes.push(format!("{label} is down: restart {label} brings it back"));
             }
         }
 
-        HealReport { ended, lost: self.lost_writes(lost.iter()), notes }
+        HealReport { ended, lost: self.world.lost_writes(lost.iter()), notes }
     }
 
     fn end(&mut self, fault: &Fault) {
@@ -533,7 +533,7 @@ impl Cluster {
             Fault::Disk { node, .. } => drop(self.set_disk(node, None)),
             Fault::Pause { node } => drop(self.resume(node)),
             Fault::ScheduledKill { node, at, .. } => {
-                let Ok(id) = self.find(node) else { return };
+                let Ok(id) = self.world.find(node) else { return };
                 self.world.faults.kills.remove(&id);
                 self.note_fault(Some(id), at.description(), 0, false);
             }
@@ -552,18 +552,18 @@ impl Cluster {
     }
 
     fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
-        self.world.faults.changed = self.now;
+        self.world.faults.changed = self.world.now;
         self.checkers.on_faults_changed(&self.world);
-        self.note(TraceEvent { node, what, number, ..self.event(if is_on { "fault" } else { "heal" }) });
+        self.note(TraceEvent { node, what, number, ..self.world.event(if is_on { "fault" } else { "heal" }) });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
-        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.now }
+        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.world.now }
     }
 
     fn stopped_log_note(&self, id: NodeId) -> Option<String> {
-        self.log_error(id)?;
-        let label = self.label(id);
+        self.world.log_error(id)?;
+        let label = self.world.label(id);
         Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
     }
 }

@@ -43,7 +43,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
-        let id = self.find(label)?;
+        let id = self.world.find(label)?;
         self.checkers.probe_crash(&self.world, id);
         if !self.stop_process(id) {
             return Err(Error::NodeDown { label: label.to_owned() });
@@ -57,7 +57,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
     pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
         self.stop_before_loss(id, "power loss");
 
         let disk = self.world.dir.disk_of(label);
@@ -87,10 +87,11 @@ impl Cluster {
 
     /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that is the floor.
     fn versions_and_floors_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
-        let Some(store) = self.store(id) else { return BTreeMap::new() };
+        let Some(store) = self.world.store(id) else { return BTreeMap::new() };
 
-        let mut versions = self.versions_at(id);
-        for (key, _) in self.checkers.acks.keys().filter(|(_, history)| history.may_be_gone(self.latest_clock())) {
+        let mut versions = self.world.versions_at(id);
+        for (key, _) in self.checkers.acks.keys().filter(|(_, history)| history.may_be_gone(self.world.latest_clock()))
+        {
             if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
                 versions.insert(key.clone(), floor);
             }
@@ -103,11 +104,11 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
         let image = self.world.dir.disk_of(label).durable_image(label);
         let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
 
-        let epoch = self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
+        let epoch = self.world.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
         if let Some(host) = self.world.nodes.get_mut(&id) {
             host.backup = epoch.map(|epoch| (epoch, files));
         }
@@ -116,7 +117,7 @@ impl Cluster {
 
     /// Returns true if a node is up and has a backup with its present topology.
     pub(crate) fn has_current_backup(&self, label: &str) -> bool {
-        let Some(host) = self.find(label).ok().and_then(|id| self.nodes.get(&id)) else { return false };
+        let Some(host) = self.world.find(label).ok().and_then(|id| self.world.nodes.get(&id)) else { return false };
         let Some((epoch, _)) = &host.backup else { return false };
         host.process.as_ref().is_some_and(|process| *epoch == process.replica().topology_epoch())
     }
@@ -130,7 +131,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
     pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
-        let id = self.find_running(label)?;
+        let id = self.world.find_running(label)?;
 
         // The damage may erase the incarnation from the disk, so the checkers note it first.
         let incarnation = self.keep_incarnation(id);
@@ -160,16 +161,16 @@ impl Cluster {
         damaged.map_err(|error| StorageError::writing(label, &error))?;
         self.apply_disk_fault(id);
 
-        self.note(TraceEvent { what: damage.name(), ..self.event_at(id, "fault") });
+        self.note(TraceEvent { what: damage.name(), ..self.world.event_at(id, "fault") });
         Ok(())
     }
 
     fn put_back(&self, disk: &dyn Disk, id: NodeId) -> std::io::Result<()> {
-        let label = self.label(id);
+        let label = self.world.label(id);
         disk.remove_dir_all(&label)?;
         disk.create_dir(&label)?;
 
-        if let Some((_, files)) = self.nodes.get(&id).and_then(|host| host.backup.as_ref()) {
+        if let Some((_, files)) = self.world.nodes.get(&id).and_then(|host| host.backup.as_ref()) {
             for (name, bytes) in files {
                 let file = disk.create(name)?;
                 file.append(bytes)?;
@@ -199,21 +200,21 @@ impl Cluster {
     }
 
     fn after_kill(&mut self, id: NodeId, what: &'static str) {
-        self.note(TraceEvent { what, ..self.event_at(id, "kill") });
+        self.note(TraceEvent { what, ..self.world.event_at(id, "kill") });
         self.discard_deferred(id);
         self.orphan_clients_of(id);
     }
 
     /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
     pub(crate) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
-        let id = self.find(label)?;
-        if self.faults.is_paused(id) {
+        let id = self.world.find(label)?;
+        if self.world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
-        if self.log_error(id).is_some() {
+        if self.world.log_error(id).is_some() {
             // A failed log stays stopped for the life of its process, so that process has to end first.
             self.kill(label)?;
-        } else if !self.is_down(id) {
+        } else if !self.world.is_down(id) {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
 
@@ -229,12 +230,12 @@ impl Cluster {
         self.checkers.hit(Probe::TornTail, u64::from(log.torn.is_some()));
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
         self.account_for_losses(id, has_noticed_damage);
-        self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
+        self.note(TraceEvent { number: log.records, ..self.world.event_at(id, "restart") });
 
-        let mut notes = self.dir.directory.take_notes();
+        let mut notes = self.world.dir.directory.take_notes();
         notes.extend(missing);
         notes.extend(log.note(label));
-        if self.has_lost_vote(id) {
+        if self.world.has_lost_vote(id) {
             let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
             notes.push(format!("note: {label}: {lost_vote}"));
         }
@@ -290,7 +291,7 @@ impl Cluster {
             });
         }
 
-        self.note(TraceEvent { number: u64::from(member.vnodes), ..self.event_at(id, "add") });
+        self.note(TraceEvent { number: u64::from(member.vnodes), ..self.world.event_at(id, "add") });
         Ok(())
     }
 
@@ -300,26 +301,26 @@ impl Cluster {
     }
 
     pub(crate) fn empty_topology(&self) -> Arc<Topology> {
-        Arc::new(Topology::empty(self.config.replicas, self.config.vnodes))
+        Arc::new(Topology::empty(self.world.config.replicas, self.world.config.vnodes))
     }
 
     /// Returns the configuration of a node that starts from its log alone.
     pub(crate) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
-        let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
+        let generation = self.world.nodes.get(&id).map_or(0, |host| host.generation);
         NodeConfig {
             disk: self.world.dir.disk_of(label),
             id,
             label: label.into(),
-            uid: self.dir.uid(label),
-            store: self.config.store_options(),
+            uid: self.world.dir.uid(label),
+            store: self.world.config.store_options(),
             topology: self.empty_topology(),
             contact: None,
-            agent: self.config.agents.clone(),
-            hints: self.config.hints,
+            agent: self.world.config.agents.clone(),
+            hints: self.world.config.hints,
             // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
-            newest_term: (self.nodes.len() == 1).then_some(self.changes.elected),
+            newest_term: (self.world.nodes.len() == 1).then_some(self.changes.elected),
             witness: Witness::default(),
-            boot: self.dir.boot_id(label),
+            boot: self.world.dir.boot_id(label),
             is_first: generation == 0,
             rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),
         }
@@ -332,17 +333,17 @@ impl Cluster {
         cache: &mut TopologyCache,
     ) -> Result<RecoveredState, Error> {
         let id = config.id;
-        let now = self.now;
-        let (mut node, recovered) = Node::open(config, &self.time_at(id), cache)?;
+        let now = self.world.now;
+        let (mut node, recovered) = Node::open(config, &self.world.time_at(id), cache)?;
         node.observe();
-        node.set_limits(self.config.limits);
-        node.set_rare_branches(self.config.rare_branches);
-        node.set_asks_all_once(self.config.asks_all_once);
+        node.set_limits(self.world.config.limits);
+        node.set_rare_branches(self.world.config.rare_branches);
+        node.set_asks_all_once(self.world.config.asks_all_once);
 
         let newest = recovered.newest.unwrap_or(Version::ZERO);
-        self.world.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        self.world.newest = self.world.newest.max(newest).max(node.replica().topology().record().cleared_before);
         // The node's clock follows no version from the future.
-        let is_followed = !is_from_future(newest, self.clients_now_at(id));
+        let is_followed = !is_from_future(newest, self.world.clients_now_at(id));
         self.checkers.values.on_started(id, if is_followed { newest } else { Version::ZERO });
 
         self.world.faults.last_disruption = now;
@@ -364,15 +365,15 @@ impl Cluster {
 
     /// Drops the process of a node. Returns false if it had none.
     fn end_process(&mut self, id: NodeId) -> bool {
-        if self.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
+        if self.world.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
             // Its incarnation is not durable, so the next process may gossip the same one.
             self.keep_incarnation(id);
             self.checkers.on_created(id);
         }
 
-        let was_up = !self.is_down(id);
+        let was_up = !self.world.is_down(id);
         if let Some(process) = self.world.nodes.get_mut(&id).and_then(|host| host.process.take()) {
-            self.world.faults.last_disruption = self.now;
+            self.world.faults.last_disruption = self.world.now;
             // The metrics cover the whole session, so the counts must outlive the process.
             self.clients.hints_of_gone.add(&process.node.end());
         }
@@ -382,7 +383,7 @@ impl Cluster {
 
     /// Saves and returns the incarnation on a disk that is about to lose it.
     fn keep_incarnation(&mut self, id: NodeId) -> u64 {
-        let incarnation = self.incarnation_on_disk(id).unwrap_or_default();
+        let incarnation = self.world.incarnation_on_disk(id).unwrap_or_default();
         let highest = self.world.had_incarnations.entry(id).or_default();
         *highest = incarnation.max(*highest);
         incarnation
@@ -392,18 +393,18 @@ impl Cluster {
     /// Returns notes for the operator.
     pub(crate) fn remove_former_members(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
-        let has_nodes = !self.topology.nodes().is_empty();
-        let former = self.ids_where(|id, _| self.topology.label(id).is_none());
+        let has_nodes = !self.world.topology.nodes().is_empty();
+        let former = self.world.ids_where(|id, _| self.world.topology.label(id).is_none());
 
-        let is_noted = self.dir.directory.set_has_nodes(has_nodes).is_ok();
+        let is_noted = self.world.dir.directory.set_has_nodes(has_nodes).is_ok();
         // The files stay until the next opening if that opening might still ask for them.
         let may_delete = if has_nodes { former.is_empty() || self.is_topology_durable() } else { is_noted };
 
         for id in former {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
-            self.world.faults.last_disruption = self.now;
-            if id >= self.topology.record().next_node {
+            self.world.faults.last_disruption = self.world.now;
+            if id >= self.world.topology.record().next_node {
                 // It never became a member, so the next joiner gets its id.
                 self.keep_incarnation(id);
             }
@@ -414,7 +415,7 @@ impl Cluster {
             if may_delete && let Err(why) = self.world.dir.remove(&label) {
                 notes.push(files_remain(&label, &why));
             }
-            self.note(self.event_at(id, "stop"));
+            self.note(self.world.event_at(id, "stop"));
         }
         notes
     }
@@ -423,21 +424,22 @@ impl Cluster {
     ///
     /// A leader that has finished another leader's change may hold the topology only in memory.
     fn is_topology_durable(&self) -> bool {
-        let members = self.topology.nodes().into_iter().filter_map(|member| Some(self.process(member.id)?.replica()));
-        let mut adopters = members.filter(|replica| replica.topology().epoch() >= self.topology.epoch());
+        let members =
+            self.world.topology.nodes().into_iter().filter_map(|member| Some(self.world.process(member.id)?.replica()));
+        let mut adopters = members.filter(|replica| replica.topology().epoch() >= self.world.topology.epoch());
         adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
     }
 
     /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
     pub(crate) fn log_clock(&mut self) {
-        let now = self.now;
-        let interval = if self.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
+        let now = self.world.now;
+        let interval = if self.world.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
         if now.since(self.clock_logged) < interval {
             return;
         }
 
         self.clock_logged = now;
-        for id in self.ids_where(|id, _| self.is_responsive(id)) {
+        for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
             self.with_node(id, |node, _| node.note_clock(now));
         }
     }
@@ -446,7 +448,7 @@ impl Cluster {
     ///
     /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     pub fn sync_host(&mut self) -> Result<(), Error> {
-        if self.config.sync == SyncPolicy::Never {
+        if self.world.config.sync == SyncPolicy::Never {
             return Ok(());
         }
 
@@ -471,14 +473,16 @@ impl Cluster {
     /// Leaves the logs as [`Cluster::close`] does, but keeps the cluster.
     pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
         let mut closed = 0;
-        for store in self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none()) {
+        for store in
+            self.world.nodes.keys().filter_map(|id| self.world.store(*id)).filter(|store| store.failure().is_none())
+        {
             store.sync()?;
 
             // If an append fails, the sync reports it.
-            let _ = store.log_clock(self.now);
+            let _ = store.log_clock(self.world.now);
             let sealed = store.sync().and_then(|()| {
                 // The close record says that everything before it is synced, so it needs a sync on both sides.
-                let _ = store.log_close(self.now.plus(Time(1)));
+                let _ = store.log_close(self.world.now.plus(Time(1)));
                 store.sync()
             });
             // On a full disk only these records are missing, and no client asked for them.

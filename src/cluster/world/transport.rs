@@ -52,7 +52,7 @@ impl Cluster {
     ///
     /// `data_centres` assigns each node to a data centre. Returns E133 for an unknown node.
     pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
-        let data_centres = data_centres.iter().map(|(label, number)| Ok((self.find(label)?, *number)));
+        let data_centres = data_centres.iter().map(|(label, number)| Ok((self.world.find(label)?, *number)));
         let data_centres = data_centres.collect::<Result<_, Error>>()?;
         self.delays = Some(Box::new(RequestDelays { delays, data_centres, rng: self.streams.stream("delays") }));
         Ok(())
@@ -67,7 +67,7 @@ impl Cluster {
 
     /// Calls `act` on a node and leaves its outputs queued, so that observers can look first.
     fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
-        let now = self.time_at(id);
+        let now = self.world.time_at(id);
         self.world.process_mut(id).map(|process| act(&mut process.node, &now))
     }
 
@@ -75,7 +75,7 @@ impl Cluster {
     pub(crate) fn handle_outputs(&mut self, id: NodeId) {
         // All nodes share one buffer. A nested call finds it taken, and uses a new one.
         let mut outputs = std::mem::take(&mut self.outputs);
-        let now = self.now;
+        let now = self.world.now;
 
         // Handling an output may call the node again, or remove it. So each round looks the node up anew.
         while let Some(host) = self.world.nodes.get_mut(&id) {
@@ -111,18 +111,18 @@ impl Cluster {
     }
 
     fn schedule_commit(&mut self, id: NodeId, generation: u64, durability: Durability) {
-        let slowness = self.faults.disk_slowness(id);
-        let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
+        let slowness = self.world.faults.disk_slowness(id);
+        let syncs = self.world.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
         // The delays of `set_delays` replace those of the disks.
         let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
-        let ends = self.now.plus(delay);
+        let ends = self.world.now.plus(delay);
 
         if slowness > 1.0
             && let Some(host) = self.world.nodes.get_mut(&id)
         {
             host.slow_until = ends;
-            self.world.faults.slow_until = self.faults.slow_until.max(ends);
+            self.world.faults.slow_until = self.world.faults.slow_until.max(ends);
         }
 
         if syncs {
@@ -150,7 +150,7 @@ impl Cluster {
 
         let success = if durability == Durability::Synced { "synced" } else { "written" };
         let what = if failure.is_some() { "failed" } else { success };
-        self.note(TraceEvent { what, number: replies as u64, ..self.event_at(id, "commit") });
+        self.note(TraceEvent { what, number: replies as u64, ..self.world.event_at(id, "commit") });
         if let Some(refusal) = &failure {
             self.checkers.probe_failed_log(refusal);
         }
@@ -163,8 +163,8 @@ impl Cluster {
         process.timer = None;
 
         // The probe looks for tombstones that maintenance purges, so they are counted only if maintenance is due.
-        let may_collect = process.node.maintenance_at() <= self.monotonic() && self.is_watched();
-        let tombstones = |cluster: &Cluster| cluster.store(id).map_or(0, |store| store.stats().tombstones);
+        let may_collect = process.node.maintenance_at() <= self.world.monotonic() && self.is_watched();
+        let tombstones = |cluster: &Cluster| cluster.world.store(id).map_or(0, |store| store.stats().tombstones);
         let before = if may_collect { tombstones(self) } else { 0 };
 
         self.with_node(id, Node::on_time);
@@ -180,7 +180,7 @@ impl Cluster {
         self.observe_outgoing(&envelope);
         let number = self.record(|recorder, world| recorder.on_send(world, &envelope)).unwrap_or(UNRECORDED);
         if !envelope.travels() {
-            self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
+            self.queue.schedule(self.world.now, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
         }
 
@@ -202,7 +202,7 @@ impl Cluster {
             MessageFate::InFlight { delay, again } => (delay, again),
         };
 
-        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
+        if envelope.body.data_bytes() > self.world.config.limits.frame_bytes {
             self.checkers.on_too_long(&self.world, &envelope);
             // The network has counted the duplicate too.
             if again.is_some() {
@@ -214,14 +214,14 @@ impl Cluster {
         if let Some(delay) = again {
             self.note_message(&envelope, [from, to], "duplicate", 0);
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(self.now.plus(delay), duplicate);
+            self.queue.schedule(self.world.now.plus(delay), duplicate);
         }
 
         let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
         let Some(delay) = self.spring_trap(&envelope, delay, number) else {
             return self.lose_message(&envelope, number, "drop");
         };
-        self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+        self.queue.schedule(self.world.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }
 
     /// Shows a message to the move tracker and the checkers before it is sent, also if it is for the sender itself.
@@ -247,7 +247,7 @@ impl Cluster {
     /// Delivers a message, or drops it if its receiver is down.
     pub(crate) fn arrive(&mut self, envelope: Envelope, is_damaged: bool, number: u32) {
         let id = envelope.to;
-        let is_up = !self.is_down(id);
+        let is_up = !self.world.is_down(id);
         if envelope.travels() {
             self.world.network.arrived(is_up);
         }
@@ -257,10 +257,10 @@ impl Cluster {
 
         self.note_end(&envelope, number, if envelope.travels() { "deliver" } else { "local" });
         if let Some(version) = envelope.body.version() {
-            self.world.newest = self.newest.max(version);
+            self.world.newest = self.world.newest.max(version);
         }
 
-        if self.process(id).is_some_and(|process| process.node.distrusts(&envelope)) {
+        if self.world.process(id).is_some_and(|process| process.node.distrusts(&envelope)) {
             // The node ignores the content, so there is no effect to check.
             self.with_node(id, |node, now| node.receive(now, envelope));
             return;
@@ -285,9 +285,9 @@ impl Cluster {
         self.checkers.before_request(&self.world, id, request);
         let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.world, &envelope));
         let sender = (envelope.from, envelope.request_id);
-        let may_end_recovery = matches!(request, Request::Restored { .. }) && self.is_recovering(id);
+        let may_end_recovery = matches!(request, Request::Restored { .. }) && self.world.is_recovering(id);
         if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
-            self.checkers.last_put = self.now;
+            self.checkers.last_put = self.world.now;
         }
         let is_get = matches!(request, Request::Get { .. });
         let refusals = self.refusals;
@@ -299,7 +299,7 @@ impl Cluster {
             self.record(|recorder, world| recorder.after_request(world, id, write));
         }
         self.checkers.after_merge(&self.world, id, sender, incoming.unwrap_or_default());
-        if may_end_recovery && !self.is_recovering(id) {
+        if may_end_recovery && !self.world.is_recovering(id) {
             self.checkers.on_restored(&self.world, id);
         }
 
@@ -334,7 +334,7 @@ impl Cluster {
         // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
         let delivered = |process: &HostProcess| process.node.hints().counts().ended(HintOutcome::Delivered);
         let hint = match envelope.request_id {
-            RequestId::Hint { id: hint, .. } if self.is_watched() => self.process(id).and_then(|process| {
+            RequestId::Hint { id: hint, .. } if self.is_watched() => self.world.process(id).and_then(|process| {
                 let (target, key, version) = process.node.hints().kept(hint)?;
                 Some(((target, key.clone(), version), delivered(process)))
             }),
@@ -344,7 +344,7 @@ impl Cluster {
         self.with_node(id, |node, now| node.receive(now, envelope));
 
         if let Some((hint, delivered_before)) = hint
-            && self.process(id).map(delivered) > Some(delivered_before)
+            && self.world.process(id).map(delivered) > Some(delivered_before)
         {
             self.checkers.on_hint_delivered(&self.world, id, hint);
         }
@@ -396,18 +396,33 @@ impl Cluster {
                 let Some(process) = self.world.process_mut(id) else { return };
                 process.is_serving = is_in_own_topology(&process.node);
             }
-            NodeEvent::Replanned(epoch) => self.note(TraceEvent { number: epoch.0, ..self.event_at(id, "replan") }),
+            NodeEvent::Replanned(epoch) => {
+                self.note(TraceEvent { number: epoch.0, ..self.world.event_at(id, "replan") })
+            }
             NodeEvent::Hint { target, key, operation, end } => {
                 let what = end.map_or("kept", HintOutcome::name);
                 let number = operation.map_or(0, |id| id.0);
-                self.note(TraceEvent { what, peer: Some(target), key: Some(key), number, ..self.event_at(id, "hint") });
+                self.note(TraceEvent {
+                    what,
+                    peer: Some(target),
+                    key: Some(key),
+                    number,
+                    ..self.world.event_at(id, "hint")
+                });
             }
             NodeEvent::RolledBack { witness } => {
-                self.note(TraceEvent { what: "log rolled back", peer: Some(witness), ..self.event_at(id, "fault") });
+                self.note(TraceEvent {
+                    what: "log rolled back",
+                    peer: Some(witness),
+                    ..self.world.event_at(id, "fault")
+                });
                 self.checkers.on_rollback_noticed(&self.world, id);
             }
             NodeEvent::Maintained(is_done) => {
-                self.note(TraceEvent { what: if is_done { "" } else { "failed" }, ..self.event_at(id, "upkeep") });
+                self.note(TraceEvent {
+                    what: if is_done { "" } else { "failed" },
+                    ..self.world.event_at(id, "upkeep")
+                });
                 self.disk_work += 1;
             }
         }
@@ -428,10 +443,10 @@ impl Cluster {
     /// Adds a message to the trace. Chatter counts only in the hash: three idle nodes send a hundred a second.
     fn note_message(&mut self, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: &'static str, digest: u64) {
         if self.trace.is_hash_only() || envelope.is_chatter() {
-            let numbers = [self.now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
+            let numbers = [self.world.now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
             self.trace.hash_fields(numbers, [kind, envelope.name()], envelope.key());
         } else {
-            self.trace.record(TraceEvent { digest, ..envelope.describe(self.event_at(node, kind), peer) });
+            self.trace.record(TraceEvent { digest, ..envelope.describe(self.world.event_at(node, kind), peer) });
         }
     }
 }

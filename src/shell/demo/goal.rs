@@ -89,7 +89,7 @@ impl ExerciseGoal {
                 (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
             }
             ["nodes"] => gauge("nodes", |cluster| cluster.ring().owners.len()),
-            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.down_nodes().len()),
+            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.world().down_nodes().len()),
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),

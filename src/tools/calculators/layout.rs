@@ -27,14 +27,14 @@ impl NodeLayout {
         let (None, Some(cluster)) = (count, context.cluster) else {
             return Ok(NodeLayout::numbered(count.unwrap_or(default)));
         };
-        if cluster.ring_members().is_empty() {
+        if cluster.world().ring_members().is_empty() {
             return Err(context.query.error("the cluster has no nodes", "describe one with --nodes 12"));
         }
 
         // A member has no weight, but its virtual nodes are in proportion to it.
         let node =
             |member: &Member| (member.label.clone(), f64::from(member.vnodes) / f64::from(cluster.config().vnodes));
-        let (labels, weights) = cluster.ring_members().iter().map(node).unzip();
+        let (labels, weights) = cluster.world().ring_members().iter().map(node).unzip();
         Ok(NodeLayout { labels, weights })
     }
 

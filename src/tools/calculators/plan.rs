@@ -222,7 +222,7 @@ impl DescribedChange {
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
         let down = match context.cluster {
             // With `--nodes`, the nodes are not the session's, even if they have the same names.
-            Some(cluster) if count.is_none() => cluster.down_nodes(),
+            Some(cluster) if count.is_none() => cluster.world().down_nodes(),
             _ => Vec::new(),
         };
         Ok(DescribedChange { layout, changed, joins, copies, down })
@@ -312,7 +312,7 @@ impl DataVolume {
             return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
         };
 
-        let keys = cluster.key_sizes()?;
+        let keys = cluster.world().key_sizes()?;
         if keys.is_empty() {
             return context.refuse("the cluster holds no keys", "describe its data with --data 2TB");
         }

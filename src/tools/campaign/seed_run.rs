@@ -276,14 +276,14 @@ impl<'a> SeedRun<'a> {
         let key = outcome.violation.as_ref().and_then(|violation| violation.key(&clients.keys));
         let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
 
-        let network = cluster.network();
+        let network = cluster.world().network();
         let hits = [network.drop.hits, network.duplicate.hits, network.corrupt.hits];
         outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
 
         SeedOutcome {
             answers: clients.answers,
-            messages: cluster.messages_sent(),
+            messages: cluster.world().messages_sent(),
             took: cluster.now(),
             hash: cluster.event_hash(),
             messages_about,

@@ -59,7 +59,7 @@ fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
     let watch = cluster.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
-    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.electing().is_empty());
+    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.world.electing().is_empty());
 }
 
 #[test]
@@ -144,11 +144,11 @@ fn detects_unfounded_membership_beliefs() {
 #[test]
 fn detects_unnoticed_node_death() {
     let mut cluster = cluster();
-    assert!(!cluster.electing().is_empty(), "it is calm");
+    assert!(!cluster.world.electing().is_empty(), "it is calm");
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
     believe(&mut cluster, &alive);
-    assert!(cluster.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
+    assert!(cluster.world.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
     cluster.advance(Time(30_000_000));
     believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
@@ -159,30 +159,36 @@ fn non_member_need_not_detect_deaths() {
     let mut cluster = cluster();
     cluster.kill("b").unwrap();
     cluster.advance(Time(30_000_000));
-    assert!(cluster.is_gone(A, B));
-    let mut record = cluster.topology.record().clone();
+    assert!(cluster.world.is_gone(A, B));
+    let mut record = cluster.world.topology.record().clone();
     record.members.retain(|member| member.id != A);
     cluster.world.topology = Arc::new(Topology::new(record));
-    assert!(!cluster.is_gone(A, B));
+    assert!(!cluster.world.is_gone(A, B));
 }
 
 #[test]
 fn drop_requires_confirmed_or_lost_copies() {
     let mut cluster = cluster();
-    let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
+    let owned_by_founders =
+        |key: &Key| cluster.world.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
     let keys =
         cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
     let (key, version) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
-    let copy =
-        QuorumClaim { node: NodeId(9), key: &key, version, epoch: cluster.topology.epoch(), level: Level::Quorum };
+    let copy = QuorumClaim {
+        node: NodeId(9),
+        key: &key,
+        version,
+        epoch: cluster.world.topology.epoch(),
+        level: Level::Quorum,
+    };
     let check = |cluster: &Cluster| {
         let mut observer = Observer::default();
-        observer.moves.insert(cluster.topology.record());
-        observer.check_dropped(cluster, &cluster.checkers.acks, copy, |_| None).map(|finding| finding.invariant)
+        observer.moves.insert(cluster.world.topology.record());
+        observer.check_dropped(&cluster.world, &cluster.checkers.acks, copy, |_| None).map(|finding| finding.invariant)
     };
     assert_eq!(check(&cluster), None, "confirmed, though on no disk yet");
-    let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
-    replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    let replica = cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
+    replica.store().discard(cluster.world.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
     let loss = UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2, was_only_replica: false };
     cluster.checkers.acks.on_power_loss(key.clone(), loss);
@@ -197,7 +203,7 @@ fn detects_incomplete_copy_stage() {
         assert!(cluster.step());
     }
     // As if it were over, for an observer who has seen nothing of it.
-    let mut record = cluster.topology.record().clone();
+    let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
     cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record));
@@ -213,7 +219,7 @@ fn crashed_joiner_copies_count_if_durable() {
         to_copy.clone_from(&cluster.checkers.observer.as_ref().unwrap().to_copy);
         assert!(cluster.step());
     }
-    let topology = Arc::clone(&cluster.topology);
+    let topology = Arc::clone(&cluster.world.topology);
     let again = |cluster: &mut Cluster| {
         let observer = cluster.checkers.observer.as_mut().unwrap();
         observer.to_copy.clone_from(&to_copy);
@@ -230,7 +236,7 @@ fn crashed_joiner_copies_count_if_durable() {
 #[test]
 fn detects_invalid_topology_sequence() {
     let mut cluster = cluster();
-    let mut record = cluster.topology.record().clone();
+    let mut record = cluster.world.topology.record().clone();
     record.members.pop();
     cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
@@ -238,7 +244,7 @@ fn detects_invalid_topology_sequence() {
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
-    cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.now, &fence).unwrap();
+    cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.world.now, &fence).unwrap();
     cluster.checkers.after_event(&cluster.world, B, false);
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
 }
@@ -247,13 +253,13 @@ fn detects_invalid_topology_sequence() {
 fn detects_acknowledged_write_without_copies() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
-    while cluster.topology.stage().is_none() {
+    while cluster.world.topology.stage().is_none() {
         cluster.step();
     }
     let id = cluster.start_put(b"7", b"again", &RequestOptions::default()).unwrap();
     while cluster.take_answer(id).is_none() {
         cluster.step();
-        for node in cluster.nodes.values() {
+        for node in cluster.world.nodes.values() {
             let store = node.process.as_ref().unwrap().replica().store();
             store.discard(store.epoch(), &[TokenRange::ALL]).unwrap();
         }
@@ -264,11 +270,11 @@ fn detects_acknowledged_write_without_copies() {
 #[test]
 fn detects_drop_before_transfer() {
     let mut cluster = cluster();
-    let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
+    let discard = Request::Discard { epoch: cluster.world.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
     cluster.checkers.before_request(&cluster.world, A, &discard);
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
-    let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
-    replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    let replica = cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
+    replica.store().discard(cluster.world.topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
     cluster.checkers.before_request(&cluster.world, A, &discard);
     assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
@@ -302,11 +308,11 @@ fn detects_stale_quorum_read() {
 fn detects_version_regression() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
-    let epoch = cluster.topology.epoch();
+    let epoch = cluster.world.topology.epoch();
     let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
     let entry = crate::types::Entry { value: None, version: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
-    let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
+    let node = *cluster.world.topology.replicas(key.token()).as_slice().first().unwrap();
     let envelope = Envelope {
         from: A,
         run: RunId(0),
@@ -318,7 +324,7 @@ fn detects_version_regression() {
     };
     let incoming = cluster.checkers.before_merge(&cluster.world, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
-    cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
+    cluster.world.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
     cluster.checkers.after_merge(&cluster.world, node, (A, RequestId::Agent), incoming);
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
@@ -336,7 +342,7 @@ fn early_tombstone_purge_is_not_violation() {
         .get(&key)
         .is_some_and(|account| account.acked.as_ref().is_some_and(|told| !told.is_tombstone))
     {
-        for node in cluster.nodes.values() {
+        for node in cluster.world.nodes.values() {
             let store = node.process.as_ref().unwrap().replica().store();
             let held = store.version(store.epoch(), &key).unwrap().found;
             if store.peek(&key).unwrap().is_some_and(|entry| entry.value.is_none()) {
@@ -358,22 +364,22 @@ fn election_waits_for_incoming_voters() {
         Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.watch(true);
     cluster.await_leader().unwrap();
-    let leader = cluster.ready_leader().unwrap();
-    let label = cluster.label(leader);
+    let leader = cluster.world.ready_leader().unwrap();
+    let label = cluster.world.label(leader);
     cluster.start_remove_node(&label, false).unwrap();
     while cluster.ring_change().is_some_and(|(stage, _)| stage != "retiring") {
         assert!(cluster.step());
     }
-    let others = cluster.nodes.keys().copied().filter(|node| *node != leader).collect::<Vec<_>>();
+    let others = cluster.world.nodes.keys().copied().filter(|node| *node != leader).collect::<Vec<_>>();
     for node in &others[..2] {
-        cluster.kill(&cluster.label(*node)).unwrap();
+        cluster.kill(&cluster.world.label(*node)).unwrap();
     }
     cluster.advance(Time(3 * ELECTION_BOUND.0));
-    assert!(cluster.missing_voters().is_empty(), "three of five are up");
+    assert!(cluster.world.missing_voters().is_empty(), "three of five are up");
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.restart(&cluster.label(others[0])).unwrap();
+    cluster.restart(&cluster.world.label(others[0])).unwrap();
     cluster.advance(Time(3 * ELECTION_BOUND.0));
-    assert!(cluster.ready_leader().is_some() && cluster.ring_change().is_none());
+    assert!(cluster.world.ready_leader().is_some() && cluster.ring_change().is_none());
 }
 
 /// Once every owner has the tombstone, a power loss may leave no trace of the key.
@@ -391,6 +397,7 @@ fn restart_check_skips_purged_keys() {
     let deleted = cluster.checkers.acks.get(&key(b"a")).unwrap().acked.clone().unwrap();
     assert!(
         cluster
+            .world
             .nodes
             .get(&A)
             .unwrap()
@@ -404,7 +411,14 @@ fn restart_check_skips_purged_keys() {
     cluster.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.put(b"b", b"1", &all).unwrap();
-    cluster.process(A).unwrap().replica().store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
+    cluster
+        .world
+        .process(A)
+        .unwrap()
+        .replica()
+        .store()
+        .discard(cluster.world.topology.epoch(), &[TokenRange::ALL])
+        .unwrap();
     cluster.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), ["KV-2"]);
 }
@@ -412,13 +426,13 @@ fn restart_check_skips_purged_keys() {
 #[test]
 fn detects_non_quorum_read_with_replicas_down() {
     let mut cluster = cluster();
-    let (key, now) = (Key::new(&b"0"[..]).unwrap(), cluster.time_at(A));
+    let (key, now) = (Key::new(&b"0"[..]).unwrap(), cluster.world.time_at(A));
     let request = ClientRequest { key, op: ClientOp::Get, level: Level::Three, deadline: Time::NEVER };
     let (node, mut outputs) = (&mut cluster.world.process_mut(A).unwrap().node, Vec::new());
     node.request(&now, OperationId(99), request);
     node.swap_outputs(&mut outputs);
     let Some(NodeOutput::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
-    (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.topology.epoch());
+    (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.world.topology.epoch());
     ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
     let written = cluster.checkers.acks.due(&answer.key).unwrap();
     cluster.checkers.on_returned(&cluster.world, A, &answer, written);
@@ -430,7 +444,7 @@ fn detects_non_quorum_read_with_replicas_down() {
 #[test]
 fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
-    cluster.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
+    cluster.world.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
     assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, but its disk had no fault"]);
 }
 
@@ -449,7 +463,7 @@ fn aborted_joiner_is_not_holder() {
     let (mut cluster, _) =
         Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.start_add_node("joiner", 1.0).unwrap();
-    while cluster.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
+    while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
         assert!(cluster.step());
     }
     let effect = TrapEffect::Delay(Time(900_000));
@@ -459,5 +473,5 @@ fn aborted_joiner_is_not_holder() {
     cluster.kill("joiner").unwrap();
     cluster.advance(Time(3_000_000));
     let write = cluster.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
-    assert!(cluster.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
+    assert!(cluster.world.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
 }

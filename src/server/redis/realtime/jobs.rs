@@ -182,7 +182,7 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
             let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
             _ = reply.send(context.reactor().cluster.list(after.as_ref(), limit));
         }
-        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.state_events()),
+        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.world().state_events()),
         HttpCall::Execute { statement, reply } => {
             if let Some(result) = run_statement(context, Ok(statement), false).await {
                 _ = reply.send(result);

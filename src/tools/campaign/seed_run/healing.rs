@@ -30,7 +30,7 @@ impl SeedRun<'_> {
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
         // Nodes may stay out only if all others have started and are a quorum.
-        if !damaged.is_empty() || !self.cluster.has_quorum_without(&absent) {
+        if !damaged.is_empty() || !self.cluster.world().has_quorum_without(&absent) {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
@@ -58,7 +58,7 @@ impl SeedRun<'_> {
 
         self.await_background_work(&[])?;
         self.check_history()?;
-        if self.cluster.ring_members().is_empty() {
+        if self.cluster.world().ring_members().is_empty() {
             // The removal of the last node was still running when the faults ended.
             return self.check();
         }
@@ -247,7 +247,7 @@ impl SeedRun<'_> {
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
     fn use_keys(&mut self, keys: &KeySet, levels: impl IntoIterator<Item = Level>, can_read: bool) -> RunResult {
         // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
-        let ahead = self.cluster.newest_version().time.since(self.cluster.now());
+        let ahead = self.cluster.world().newest_version().time.since(self.cluster.now());
         self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
 
         let copies = self.copies();

@@ -136,7 +136,7 @@ fn versions_increase_despite_clock_skew() {
         if nth == 100 {
             world.tell("kill node3; restart node3");
         }
-        let newest = world.engine.reactor().cluster.newest_version();
+        let newest = world.engine.reactor().cluster.world().newest_version();
         assert!(last < Some(newest), "{nth}: {last:?} {newest}");
         assert!(newest.time <= world.now(), "no clock of a node is in it");
         last = Some(newest);
