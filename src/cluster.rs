@@ -39,37 +39,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
+use self::check::checkers::Checkers;
+use self::record::metrics::Metrics;
+use self::record::recorder::Recorder;
+use self::record::trace::{Trace, TraceEvent};
+use self::world::World;
+use self::world::event::SimEvent;
+use crate::api::latency::Latency;
+use crate::api::{AdminCommand, ClusterSettings, Error, OpReport, OpenReport};
+use crate::node::NodeOutput;
+use crate::protocol::agent::AgentOptions;
+use crate::protocol::hints::HintOptions;
+use crate::storage::directory::LockedDir;
+use crate::storage::disk::Disk;
+use crate::storage::log::SyncPolicy;
+use crate::types::{Levels, Limits, NodeId, Time};
+
 pub use admin::AdminJob;
 pub(crate) use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
 pub use workload::MAX_CLIENTS;
-use world::World;
 pub(crate) use world::delays;
-pub use world::faults::{Trap, TrapEffect};
+pub use world::trap::{Trap, TrapEffect};
 
 pub use crate::protocol::envelope::OperationId;
-
-use crate::api::AdminCommand;
-use crate::api::ClusterSettings;
-use crate::api::Error;
-use crate::api::OpenReport;
-use crate::api::latency::Latency;
-use crate::cluster::record::trace::{Trace, TraceEvent};
-use crate::cluster::world::network::Network;
-use crate::cluster::world::queue::EventQueue;
-use crate::node::NodeOutput;
-use crate::protocol::agent::AgentOptions;
-use crate::protocol::hints::HintOptions;
-use crate::ring::topology::Topology;
-use crate::storage::directory::LockedDir;
-use crate::storage::disk::Disk;
-use crate::storage::log::SyncPolicy;
-use crate::types::rng::{Rng, RngStreams};
-use crate::types::{Levels, Limits, NodeId, Time, Version};
-use check::checkers::Checkers;
-use record::recorder::Recorder;
-use world::event::SimEvent;
 
 /// Stands for the operator where a node id is needed. No node has this id.
 const OPERATOR: NodeId = NodeId(u32::MAX);
@@ -223,24 +217,15 @@ struct InterruptState {
 pub struct Cluster {
     world: World,
     checkers: Checkers,
-    streams: RngStreams,
-    queue: EventQueue<SimEvent>,
-    /// Draws the duration of commits.
-    disk_rng: Rng,
-    /// Draws the damage that power losses and bit rot do.
-    crash_rng: Rng,
-    delays: Option<Box<world::transport::RequestDelays>>,
+    metrics: Metrics,
     trace: Trace,
     recorder: Option<Box<Recorder>>,
     changes: change::ChangeLog,
-    clients: requests::PendingClients,
+    /// The answers that their callers have not taken yet.
+    answers: BTreeMap<OperationId, Result<OpReport, Error>>,
     workload: workload::WorkloadState,
-    /// The time of the newest clock record in the logs.
-    clock_logged: Time,
     interrupt_flag: Arc<AtomicBool>,
     interrupt: InterruptState,
-    /// Counts the commits and maintenance steps of all nodes.
-    disk_work: u64,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
     outputs: Vec<NodeOutput>,
     /// Counts the requests that replicas have refused.
@@ -255,37 +240,18 @@ impl Cluster {
     pub fn open(mut config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
         let (dir, labels) = world::disks::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
-        let streams = RngStreams::new(config.seed);
 
         let mut cluster = Cluster {
-            world: World {
-                now: Time(0),
-                network: Network::new(config.latency.clone(), &streams),
-                nodes: world::host::NodeMap::default(),
-                labels: BTreeMap::new(),
-                had_incarnations: BTreeMap::new(),
-                topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
-                faults: world::faults::Faults::default(),
-                newest: Version::ZERO,
-                is_served: false,
-                dir,
-                config,
-            },
+            world: World::new(config, dir),
             checkers: Checkers::default(),
-            streams,
-            queue: EventQueue::new(),
-            disk_rng: streams.stream("disk"),
-            crash_rng: streams.stream("crash"),
-            delays: None,
+            metrics: Metrics::default(),
             trace: Trace::default(),
             recorder: None,
             changes: Default::default(),
-            clients: Default::default(),
+            answers: BTreeMap::new(),
             workload: Default::default(),
-            clock_logged: Time(0),
             interrupt_flag: Arc::default(),
             interrupt: InterruptState::default(),
-            disk_work: 0,
             outputs: Vec::new(),
             refusals: 0,
         };
@@ -314,13 +280,13 @@ impl Cluster {
     /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
     pub(crate) fn keep_only_counts(&mut self) {
         self.trace.keep_only_hash();
-        self.clients.metrics.is_count_only = true;
+        self.metrics.is_count_only = true;
     }
 
     /// Plays the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
         self.record(Recorder::before_event);
-        let Some((at, event)) = self.queue.pop() else { return false };
+        let Some((at, event)) = self.world.queue.pop() else { return false };
         self.world.now = self.world.now.max(at);
 
         // The link is checked on arrival, so a partition also loses the messages that were already under way.
@@ -405,7 +371,7 @@ impl Cluster {
     }
 
     fn has_event_by(&self, time: Time) -> bool {
-        self.queue.next_at().is_some_and(|at| at <= time)
+        self.world.queue.next_at().is_some_and(|at| at <= time)
     }
 
     /// Plays events until `poll` is ready. Every blocking call waits here.

@@ -11,15 +11,16 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::Receiver;
 use std::task::{Poll, ready};
 
-use super::change::{ChangeEnd, ChangeKind};
-use super::{Cluster, NodeId, OPERATOR};
+use super::change::ChangeEnd;
+use super::world::control_plane::ChangeKind;
+use super::{Cluster, OPERATOR};
 use crate::api::error::outcome;
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::node::{self, Now};
 use crate::protocol::election::ELECTION_BOUND;
 use crate::protocol::ring_change::{Change, ChangeOutcome, TransferStats};
 use crate::ring::Member;
-use crate::types::{MAX_VNODES, Time, check_label};
+use crate::types::{MAX_VNODES, NodeId, Time, check_label};
 
 /// The longest wait for a change: enough virtual time to copy any amount of data that fits into memory.
 const CHANGE_TIMEOUT: Time = Time(600_000_000);
@@ -390,7 +391,7 @@ impl Cluster {
 
     fn may_wait(&self, since: Time) -> bool {
         // With an empty event queue nothing can change any more, and `run_until` would panic.
-        self.world.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.queue.next_at().is_some()
+        self.world.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.world.queue.next_at().is_some()
     }
 
     /// Waits until the leader's work `is_over`, or returns the reason why it will not be.
@@ -425,7 +426,7 @@ impl Cluster {
         self.create_founders(std::slice::from_ref(&member))?;
 
         // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
-        self.changes.term = 0;
+        self.world.ready_term = 0;
         self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
         self.hurry_election();
         self.remove_former_members();

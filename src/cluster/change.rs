@@ -12,16 +12,17 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
-use super::{Cluster, NodeId};
+use super::Cluster;
+use super::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
+use super::world::control_plane::ChangeKind;
 use crate::api::movement::MoveTracker;
 use crate::api::summary::stage_name;
-use crate::api::{ChangeUnderWay, Error, RepairCounts, RingChangeReport};
-use crate::cluster::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
+use crate::api::{ChangeUnderWay, Error, RingChangeReport};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::Stage;
-use crate::types::{Key, Time, Version};
+use crate::types::{Key, NodeId, Time};
 
 /// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
@@ -37,11 +38,6 @@ pub(super) struct ChangeLog {
     tasks: BTreeMap<LeaderTask, (u64, ChangeOutcome)>,
     /// The number of the leader's own tasks that have ended.
     pub(super) tasks_ended: u64,
-    pub(super) repairs: RepairCounts,
-    /// The newest term in which a leader was ready to propose.
-    pub(super) term: u64,
-    /// The newest term in which a leader was elected.
-    pub(super) elected: u64,
 }
 
 /// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
@@ -70,17 +66,6 @@ pub(super) enum ChangeEnd {
     Members(Result<RingChangeReport, Error>),
     /// The outcome of a repair or a clearing.
     Data(ChangeOutcome),
-}
-
-/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ChangeKind {
-    Add,
-    Remove { is_forced: bool },
-    Clear(Version),
-    Repair,
-    Resume,
-    Task(LeaderTask),
 }
 
 impl ChangeLog {
@@ -283,7 +268,7 @@ impl Cluster {
 
     pub(super) fn on_task_begun(&mut self, leader: NodeId, id: ChangeId, task: LeaderTask) {
         // A deposed leader may not know yet that it is deposed.
-        if id.term == self.changes.term {
+        if id.term == self.world.ready_term {
             self.changes.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), self.world.now));
         }
     }
@@ -291,10 +276,10 @@ impl Cluster {
     /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
     pub(super) fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
         // A deposed leader may learn late that a majority accepted its proposal.
-        if term < self.changes.term {
+        if term < self.world.ready_term {
             return;
         }
-        self.changes.term = term;
+        self.world.ready_term = term;
 
         let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.world.now));
         let orphan = mem::replace(&mut self.changes.running, found);
@@ -397,7 +382,7 @@ impl Cluster {
         self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.world.topology.epoch()));
 
         let versions: u64 = moved.pairs.values().map(|pair| pair.keys).sum();
-        let totals = &mut self.changes.repairs;
+        let totals = &mut self.metrics.repairs;
         totals.passes += 1;
         totals.digests += moved.compared.digests;
         totals.versions_streamed += versions;
@@ -430,7 +415,7 @@ impl Cluster {
     /// Stops the nodes that have left the ring, once no client waits for them. That ends their removal.
     pub(super) fn finish_retirement(&mut self) {
         let Some((change, _)) = &self.changes.retiring else { return };
-        if change.nodes().into_iter().any(|node| self.clients.of(node).next().is_some()) {
+        if change.nodes().into_iter().any(|node| self.world.clients.of(node).next().is_some()) {
             return;
         }
 

@@ -16,11 +16,12 @@ pub mod rules;
 #[cfg(test)]
 mod tests;
 
-use super::check::ack_history::MAX_FINDINGS;
-use super::{Cluster, World};
+use self::ack_history::MAX_FINDINGS;
+use self::rules::shown;
+use super::Cluster;
+use super::world::World;
 use crate::api::summary::down_note;
 use crate::api::{CheckReport, MessageCounts};
-use crate::cluster::check::rules::shown;
 
 impl CheckReport {
     /// Records that an invariant was checked on a number of things, with these violations.
@@ -84,7 +85,7 @@ impl Cluster {
         if let Some((stage, percent)) = self.ring_change() {
             notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
         }
-        let in_flight = self.clients.counts().in_flight;
+        let in_flight = self.world.clients.counts().in_flight;
         if in_flight > 0 {
             notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
         }
@@ -115,14 +116,15 @@ impl Cluster {
         let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.world.network.counts();
         let accounted = delivered + dropped + in_flight;
         equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
-        let queued = self.queue.iter().chain(self.world.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        let queued =
+            self.world.queue.iter().chain(self.world.faults.waiting()).filter(|event| event.is_in_flight()).count();
         equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
 
-        let counts = self.clients.counts();
+        let counts = self.world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
         equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
         let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
-        for ((status, total), sum) in totals.into_iter().zip(self.clients.metrics.sums()) {
+        for ((status, total), sum) in totals.into_iter().zip(self.metrics.sums()) {
             equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
         }
 

@@ -6,17 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::task::Poll;
 
+use super::check::probes::Probe;
+use super::record::trace::TraceEvent;
 use super::world::host::Host;
-use super::{Cluster, NodeId, OPERATOR, Probe, World};
+use super::{Cluster, OPERATOR};
 use crate::api::Error;
 use crate::api::summary::stage_name;
-use crate::cluster::record::trace::TraceEvent;
-use crate::node::{self, MemberHealth, Node};
-use crate::protocol::agent::{Agent, AgentEvent};
+use crate::node::{self, Node};
+use crate::protocol::agent::AgentEvent;
 use crate::protocol::membership::MembershipEvent;
 use crate::ring::RangeMove;
 use crate::ring::topology::{Stage, Topology};
-use crate::types::Key;
+use crate::types::{Key, NodeId};
 
 impl Cluster {
     pub(super) fn on_agent_event(&mut self, node: NodeId, event: AgentEvent) {
@@ -28,7 +29,7 @@ impl Cluster {
             }
             AgentEvent::Elected { term } => {
                 self.note(TraceEvent { number: term, ..self.world.event_at(node, "elect") });
-                self.changes.elected = term.max(self.changes.elected);
+                self.world.elected_term = term.max(self.world.elected_term);
                 self.checkers.on_elected(&self.world, node, term);
             }
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
@@ -120,7 +121,7 @@ impl Cluster {
         self.world.topology = topology;
         self.world.faults.last_disruption = self.world.now;
         // The new voters may have missed the last terms, so they may lead an earlier one next.
-        self.changes.term = 0;
+        self.world.ready_term = 0;
         self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
         self.hurry_election();
         Ok(())
@@ -135,75 +136,6 @@ impl Cluster {
         if let Some(topology) = self.world.nodes.get(&id).and_then(|host| host.appointment.clone()) {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
-    }
-}
-
-impl World {
-    /// Returns true if the failure detector of `observer` considers `node` alive.
-    pub(super) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
-        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
-    }
-
-    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid it from then on.
-    pub(super) fn is_known_to_hang(&self, node: NodeId) -> bool {
-        let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
-        self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
-    }
-
-    /// Returns true if `node` keeps a `key` that it has just confirmed.
-    ///
-    /// It drops the key if it was to gain it in a change that has aborted.
-    pub(super) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
-        self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
-    }
-
-    /// Returns the topology that `node` has adopted.
-    pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
-        Some(self.process(node)?.replica().topology())
-    }
-
-    pub(super) fn is_ready_to_lead(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
-    }
-
-    /// Returns true if a node is up and runs no change.
-    pub(super) fn is_idle(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.change().is_none())
-    }
-
-    /// Returns the leader with the newest term among those that can propose and are not paused.
-    pub(super) fn ready_leader(&self) -> Option<NodeId> {
-        let ready = self.nodes.keys().copied().filter(|node| self.is_ready_to_lead(*node));
-        ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
-    }
-
-    pub(super) fn leader_agent(&self) -> Option<&Agent> {
-        self.agent(self.ready_leader()?)
-    }
-
-    /// Returns the current term of a node, or 0 if it is down.
-    pub(super) fn term_of(&self, node: NodeId) -> u64 {
-        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
-    }
-
-    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is empty.
-    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
-        self.missing_of(&self.topology.record().voters)
-    }
-
-    /// Like [`World::missing_voters`], for any set of voters.
-    pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
-    }
-
-    /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
-    pub(super) fn health_of(&self, id: NodeId) -> MemberHealth {
-        MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
-    }
-
-    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
-    pub(super) fn has_lost_vote(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
     }
 }
 

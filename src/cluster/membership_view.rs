@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::inspect::phase;
-use super::{Cluster, NodeId};
+use super::Cluster;
+use super::world::control_plane::phase;
 use crate::api::summary::{down_note, shares};
 use crate::api::{
     Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeStatus, StatusReport,
@@ -14,13 +14,14 @@ use crate::api::{
 };
 use crate::protocol::agent::Agent;
 use crate::protocol::membership::{MemberState, MemberView};
+use crate::types::NodeId;
 
 impl Cluster {
     /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
     pub fn leader(&self) -> LeaderReport {
         let leaders = self.observers().filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.world.term_of(*id));
-        let newest = self.observers().map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.changes.term);
+        let newest = self.observers().map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.world.ready_term);
         let term = leader.map_or(newest, |id| self.world.term_of(id));
 
         // The term must match too, because one node may lead in several terms.

@@ -1,5 +1,6 @@
 //! Records of a run: the trace with its hash, the metrics, and the recording for the page.
 
+mod digest;
 pub mod explain;
 pub(super) mod metrics;
 pub(super) mod recorder;

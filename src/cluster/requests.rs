@@ -4,54 +4,23 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::task::Poll;
 
+use super::Cluster;
 use super::check::ack_history::AckedWrite;
-use super::record::metrics::{Metrics, OpStatus, OperationKind};
-use super::{Cluster, NodeId, OperationId, Probe, Recorder, SimEvent};
+use super::check::probes::Probe;
+use super::record::metrics::OperationKind;
+use super::record::recorder::Recorder;
+use super::record::trace::TraceEvent;
+use super::world::clients::{OpStatus, PendingClient};
+use super::world::event::SimEvent;
 use crate::api::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
-use crate::api::{Error, MissedWrite, OpReport, OperationCounts, ReadReport, RequestOptions, WriteReport};
-use crate::cluster::record::trace::TraceEvent;
+use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
-use crate::protocol::hints::HintCounts;
+use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Epoch, ErrorCode, Key, Level, LimitError, Time};
+use crate::types::{Entry, ErrorCode, Key, Level, LimitError, NodeId, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
-
-/// The operations in flight, the answers that have not been taken, and the counts of all operations.
-#[derive(Debug, Default)]
-pub(super) struct PendingClients {
-    open: BTreeMap<OperationId, Box<PendingClient>>,
-    answers: BTreeMap<OperationId, Result<OpReport, Error>>,
-    counts: OperationCounts,
-    pub(super) metrics: Metrics,
-    /// The hint counts of processes that have ended.
-    pub(super) hints_of_gone: HintCounts,
-    next_operation: u64,
-}
-
-/// A client that waits for its answer.
-#[derive(Debug)]
-struct PendingClient {
-    coordinator: NodeId,
-    request: ClientRequest,
-    /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
-    ttl: Option<Time>,
-    started: Time,
-    /// The coordinator's epoch at the start.
-    epoch: Epoch,
-}
-
-impl PendingClients {
-    pub(super) fn counts(&self) -> OperationCounts {
-        OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
-    }
-
-    /// Returns the open operations of a coordinator, with their start times.
-    pub(super) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
-        self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
-    }
-}
 
 impl Cluster {
     /// Writes a value and waits for the answer.
@@ -93,12 +62,12 @@ impl Cluster {
 
     /// Takes the answer of a started operation, if it has one.
     pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
-        self.clients.answers.remove(&id)
+        self.answers.remove(&id)
     }
 
     /// Takes the answers of the operations that `of` selects.
     pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<OpReport, Error>> {
-        self.clients.answers.extract_if(.., |id, _| of(*id)).collect()
+        self.answers.extract_if(.., |id, _| of(*id)).collect()
     }
 
     /// Plays events until a started operation has its answer.
@@ -129,7 +98,7 @@ impl Cluster {
 
     /// Starts an operation without waiting. The size of its value is not checked.
     pub(crate) fn start_op(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
-        let id = OperationId(self.clients.next_operation);
+        let id = OperationId(self.world.clients.next_operation);
         self.admit(id, key, op, options)?;
         Ok(id)
     }
@@ -143,16 +112,16 @@ impl Cluster {
 
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
         if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
-            self.clients.counts.issued += 1;
-            self.clients.counts.failed += 1;
-            self.clients.metrics.ended(None, kind, OpStatus::Failed, Time(0));
+            self.world.clients.counts.issued += 1;
+            self.world.clients.counts.failed += 1;
+            self.metrics.ended(None, kind, OpStatus::Failed, Time(0));
             self.record(Recorder::on_refused);
         }
         let coordinator = coordinator?;
 
         let what = kind.name();
-        self.clients.next_operation += 1;
-        self.clients.counts.issued += 1;
+        self.world.clients.next_operation += 1;
+        self.world.clients.counts.issued += 1;
         self.note(TraceEvent {
             what,
             key: Some(key.clone()),
@@ -171,18 +140,18 @@ impl Cluster {
         let request =
             ClientRequest { key, op, level, deadline: self.world.monotonic().plus(self.world.config.timeout) };
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
-        self.clients.open.insert(id, Box::new(client));
+        self.world.clients.open.insert(id, Box::new(client));
 
         if self.world.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
             self.defer(SimEvent::ClientRequest { node: coordinator, operation: id });
-            self.queue.schedule(self.world.now.plus(self.world.config.timeout), SimEvent::ClientTimeout(id));
+            self.world.queue.schedule(self.world.now.plus(self.world.config.timeout), SimEvent::ClientTimeout(id));
         } else {
             self.on_client_request(id);
         }
 
         // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
-        let has_failed = self.clients.answers.get(&id).is_some_and(Result::is_err);
+        let has_failed = self.answers.get(&id).is_some_and(Result::is_err);
         if has_failed && let Some(Err(error)) = self.take_answer(id) {
             return Err(error);
         }
@@ -192,8 +161,8 @@ impl Cluster {
     /// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
     /// known to hang comes last.
     fn choose_coordinator(&self, key: &Key, is_write: bool, level: Level, via: Option<&str>) -> Result<NodeId, Error> {
-        if self.clients.open.len() >= MAX_IN_FLIGHT {
-            return Err(Error::Busy { in_flight: self.clients.open.len() });
+        if self.world.clients.open.len() >= MAX_IN_FLIGHT {
+            return Err(Error::Busy { in_flight: self.world.clients.open.len() });
         }
         if is_write {
             self.world.check_room()?;
@@ -218,15 +187,17 @@ impl Cluster {
 
     /// Gives a request to its coordinator, unless the client has given up.
     pub(super) fn on_client_request(&mut self, id: OperationId) {
-        let Some(client) = self.clients.open.get_mut(&id) else { return };
+        let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator) else { return };
+        let now = self.world.clients_now_at(coordinator);
+
+        let Some(client) = self.world.clients.open.get_mut(&id) else { return };
         // The TTL counts from now, by the coordinator's clock, which may be skewed.
         if let Some(ttl) = client.ttl
             && let ClientOp::Put { expires, .. } = &mut client.request.op
         {
-            *expires = Some(self.world.clients_now_at(client.coordinator).plus(ttl));
+            *expires = Some(now.plus(ttl));
         }
 
-        let coordinator = client.coordinator;
         let request = client.request.clone();
         if self.with_node(coordinator, |node, now| node.request(now, id, request)).is_none() {
             self.finish(id, Err(Error::NoNodes));
@@ -239,7 +210,7 @@ impl Cluster {
         self.check_new_version(node, key, entry.version);
 
         // The history trusts the node for the version only: the value comes from the client.
-        let (value, expires) = match self.clients.open.get(&id).map(|client| &client.request.op) {
+        let (value, expires) = match self.world.clients.open.get(&id).map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
             None => (entry.value.clone(), entry.expires),
@@ -273,7 +244,7 @@ impl Cluster {
         self.record_write(node, answer);
 
         // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
-        let Some(client) = self.clients.open.get(&answer.operation) else { return };
+        let Some(client) = self.world.clients.open.get(&answer.operation) else { return };
         let started = client.started;
         self.checkers.check_available(&self.world, node, answer, (started, client.epoch));
         self.checkers.check_not_hidden(&self.world, node, answer, started);
@@ -381,15 +352,15 @@ impl Cluster {
 
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
     pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
-        for (id, started) in self.clients.of(node) {
+        for (id, started) in self.world.clients.of(node) {
             let deadline = started.plus(self.world.config.timeout);
-            self.queue.schedule(deadline.max(self.world.now), SimEvent::ClientTimeout(id));
+            self.world.queue.schedule(deadline.max(self.world.now), SimEvent::ClientTimeout(id));
         }
     }
 
     /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
     pub(super) fn on_client_timeout(&mut self, id: OperationId) {
-        let Some(client) = self.clients.open.get(&id) else { return };
+        let Some(client) = self.world.clients.open.get(&id) else { return };
         let is_paused = self.world.faults.is_paused(client.coordinator);
         if !is_paused
             && let Some(process) = self.world.process(client.coordinator)
@@ -412,11 +383,11 @@ impl Cluster {
 
     /// Counts and records an answer, and delivers it to the client.
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
-        let Some(client) = self.clients.open.remove(&id) else { return };
+        let Some(client) = self.world.clients.open.remove(&id) else { return };
         let PendingClient { coordinator, request: ClientRequest { key, op, .. }, started, .. } = *client;
         let took = self.world.now.since(started);
 
-        let counts = &mut self.clients.counts;
+        let counts = &mut self.world.clients.counts;
         let status = OpStatus::of(&answer);
         let (count, what) = match status {
             OpStatus::Ok => (&mut counts.ok, "ok"),
@@ -426,7 +397,7 @@ impl Cluster {
         *count += 1;
 
         self.checkers.on_answered(&self.world, id, coordinator, took);
-        self.clients.metrics.ended(Some(coordinator), kind_of(&op), status, took);
+        self.metrics.ended(Some(coordinator), kind_of(&op), status, took);
         if let Some(recorder) = &mut self.recorder {
             recorder.on_end(&self.world, id, &key, what, &answer);
             recorder.on_losses(&self.world, id, &self.checkers.acks);
@@ -434,7 +405,7 @@ impl Cluster {
         self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.world.event_at(coordinator, "answer") });
 
         if !self.on_workload_answer(id, &answer, took) {
-            self.clients.answers.insert(id, answer);
+            self.answers.insert(id, answer);
         }
 
         // This may have been the last client of a node that has left the ring.

@@ -38,12 +38,12 @@ impl Cluster {
 
     /// Returns a count of the nodes' disk operations. While it stays the same, there is nothing new to sync.
     pub(crate) fn disk_work(&self) -> u64 {
-        self.disk_work
+        self.world.disk_work
     }
 
     /// Returns the time of the next event.
     pub(crate) fn next_event_at(&self) -> Option<Time> {
-        self.queue.next_at()
+        self.world.queue.next_at()
     }
 
     /// Plays the next event if it is due by `until`, and returns true. Otherwise it moves time to `until`.

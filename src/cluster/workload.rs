@@ -19,9 +19,12 @@
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use super::record::metrics::{OpStats, OpStatus};
-use super::{Cluster, OperationId, SimEvent};
+use super::Cluster;
+use super::record::metrics::OpStats;
+use super::world::clients::OpStatus;
+use super::world::event::SimEvent;
 use crate::api::{ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, Stall};
+use crate::protocol::envelope::OperationId;
 use crate::types::rng::Rng;
 use crate::types::{Key, Time, Version};
 
@@ -127,7 +130,7 @@ impl Cluster {
         self.workload.runs += 1;
         self.workload.running = Some(SimulatedClients {
             options,
-            rng: self.streams.stream(&format!("clients {}", self.workload.runs)),
+            rng: self.world.streams.stream(&format!("clients {}", self.workload.runs)),
             started: self.world.now,
             waiting: BTreeMap::new(),
             active: options.clients,
@@ -139,7 +142,7 @@ impl Cluster {
         });
 
         for _ in 0..options.clients {
-            self.queue.schedule(self.world.now, SimEvent::ClientTurn);
+            self.world.queue.schedule(self.world.now, SimEvent::ClientTurn);
         }
         Ok(())
     }
@@ -210,7 +213,7 @@ impl Cluster {
             clients.waiting.insert(id, WorkloadOp { is_read, due, travel });
         } else {
             clients.stats(is_read).ended(OpStatus::Failed, None);
-            self.queue.schedule(now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
+            self.world.queue.schedule(now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
         }
     }
 
@@ -237,7 +240,7 @@ impl Cluster {
         let after_travel = now.plus(travel.max(Time(1)));
         let began = now.since(took);
         let next = after_travel.max(began.plus(clients.pace()));
-        self.queue.schedule(next, SimEvent::ClientTurn);
+        self.world.queue.schedule(next, SimEvent::ClientTurn);
         true
     }
 }

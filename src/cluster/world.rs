@@ -1,5 +1,8 @@
 //! The state of a simulated cluster, with the lookups and clocks that all other files use.
 
+pub(super) mod clients;
+pub(super) mod control_plane;
+pub(super) mod data;
 pub(crate) mod delays;
 pub(super) mod disks;
 pub(super) mod event;
@@ -9,22 +12,30 @@ pub(super) mod lifecycle;
 pub(super) mod network;
 pub(super) mod queue;
 pub(super) mod transport;
+pub(super) mod trap;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use self::clients::PendingClients;
 use self::disks::ClusterDir;
+use self::event::SimEvent;
 use self::faults::Faults;
 use self::host::{Host, HostProcess, NodeMap};
+use self::network::Network;
+use self::queue::EventQueue;
+use self::transport::RequestDelays;
 use super::ClusterConfig;
+use super::record::trace::TraceEvent;
 use crate::api::Error;
 use crate::api::latency::Latency;
-use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::world::network::Network;
-use crate::node::Now;
+use crate::api::recording::Label;
+use crate::node::{Now, Replica};
+use crate::protocol::agent::Agent;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::Store;
+use crate::types::rng::{Rng, RngStreams};
 use crate::types::{NodeId, Time, Version};
 
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
@@ -49,9 +60,53 @@ pub(crate) struct World {
     pub(crate) newest: Version,
     /// True if all clients come through one process; see [`serving`](super::serving).
     pub(crate) is_served: bool,
+    /// The newest term in which a leader was ready to propose.
+    pub(crate) ready_term: u64,
+    /// The newest term in which a leader was elected.
+    pub(crate) elected_term: u64,
+    pub(crate) clients: PendingClients,
+    pub(crate) queue: EventQueue<SimEvent>,
+    pub(crate) streams: RngStreams,
+    /// Counts the commits and maintenance steps of all nodes.
+    pub(crate) disk_work: u64,
+    /// Draws the duration of commits.
+    disk_rng: Rng,
+    /// Draws the damage that power losses and bit rot do.
+    crash_rng: Rng,
+    delays: Option<Box<RequestDelays>>,
+    /// The time of the newest clock record in the logs.
+    clock_logged: Time,
 }
 
 impl World {
+    /// Returns a world without hosts, at time 0.
+    pub(crate) fn new(config: ClusterConfig, dir: ClusterDir) -> World {
+        let streams = RngStreams::new(config.seed);
+        World {
+            now: Time(0),
+            network: Network::new(config.latency.clone(), &streams),
+            nodes: NodeMap::default(),
+            labels: BTreeMap::new(),
+            had_incarnations: BTreeMap::new(),
+            topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
+            faults: Faults::default(),
+            newest: Version::ZERO,
+            is_served: false,
+            ready_term: 0,
+            elected_term: 0,
+            clients: PendingClients::default(),
+            queue: EventQueue::new(),
+            streams,
+            disk_work: 0,
+            disk_rng: streams.stream("disk"),
+            crash_rng: streams.stream("crash"),
+            delays: None,
+            clock_logged: Time(0),
+            dir,
+            config,
+        }
+    }
+
     /// Returns the current latency of messages.
     pub fn latency(&self) -> &Latency {
         self.network.latency()
@@ -194,5 +249,41 @@ impl World {
     /// Returns the time that a node uses for versions and expiry. In a served cluster all nodes share it.
     pub(crate) fn clients_now_at(&self, node: NodeId) -> Time {
         if self.is_served { self.now } else { self.now_at(node) }
+    }
+
+    /// Returns the labels of the nodes that are down.
+    pub(crate) fn down_nodes(&self) -> Vec<String> {
+        self.labels_of(self.nodes.keys().filter(|id| self.is_down(**id)))
+    }
+
+    /// Returns the nodes that are up, each with its label.
+    pub(crate) fn running(&self) -> impl Iterator<Item = (NodeId, &str, &HostProcess)> {
+        self.nodes.iter().filter_map(|(id, host)| Some((*id, &*host.label, host.process.as_ref()?)))
+    }
+
+    pub(crate) fn agents(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
+        self.running().map(|(id, _, process)| (id, process.agent()))
+    }
+
+    pub(crate) fn agent(&self, node: NodeId) -> Option<&Agent> {
+        self.process(node).map(HostProcess::agent)
+    }
+
+    /// Returns the replica of a node that is up and is not recovering lost data.
+    pub(crate) fn sound_replica(&self, node: NodeId) -> Option<&Replica> {
+        self.process(node).map(HostProcess::replica).filter(|replica| !replica.is_recovering())
+    }
+
+    /// Returns true if a node is up and its log has not failed. The table of a failed log has entries that are on no disk.
+    pub(crate) fn is_readable(&self, node: NodeId) -> bool {
+        self.store(node).is_some_and(|store| store.failure().is_none())
+    }
+
+    pub(crate) fn has_passed(&self, since: Time, bound: Time) -> bool {
+        since.plus(bound) <= self.now
+    }
+
+    pub(crate) fn shared_label(&self, node: NodeId) -> Label {
+        self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
     }
 }

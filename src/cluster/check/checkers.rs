@@ -16,14 +16,11 @@ use std::sync::Arc;
 
 use super::ack_history::{AckHistory, MAX_FINDINGS};
 use super::observer::Observer;
+use super::rules::Finding;
+use super::rules::election::VoterPromises;
+use super::rules::values::ValueChecker;
 use crate::api::CheckReport;
-use crate::cluster::World;
-use crate::cluster::check::rules::Finding;
-use crate::cluster::check::rules::election::VoterPromises;
-use crate::cluster::check::rules::values::ValueChecker;
-use crate::cluster::world::host::HostProcess;
-use crate::node::Replica;
-use crate::protocol::agent::Agent;
+use crate::cluster::world::World;
 use crate::protocol::election::HardState;
 use crate::ring::topology::Topology;
 use crate::storage::store::Store;
@@ -58,40 +55,6 @@ impl ViolationLog {
 }
 
 impl World {
-    /// Returns the nodes that are up, each with its label.
-    pub(in crate::cluster) fn running(&self) -> impl Iterator<Item = (NodeId, &str, &HostProcess)> {
-        self.nodes.iter().filter_map(|(id, host)| Some((*id, &*host.label, host.process.as_ref()?)))
-    }
-
-    pub(in crate::cluster) fn agents(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
-        self.running().map(|(id, _, process)| (id, process.agent()))
-    }
-
-    pub(in crate::cluster) fn agent(&self, node: NodeId) -> Option<&Agent> {
-        self.process(node).map(HostProcess::agent)
-    }
-
-    /// Returns the replica of a node that is up and is not recovering lost data.
-    pub(in crate::cluster) fn sound_replica(&self, node: NodeId) -> Option<&Replica> {
-        self.process(node).map(HostProcess::replica).filter(|replica| !replica.is_recovering())
-    }
-
-    /// Returns true if a node is up and its log has not failed. The table of a failed log has entries that are on no disk.
-    pub(in crate::cluster) fn is_readable(&self, node: NodeId) -> bool {
-        self.store(node).is_some_and(|store| store.failure().is_none())
-    }
-
-    /// Returns the version of `key` on a running node, and true if it is in the log and not only staged.
-    pub(in crate::cluster) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
-        let store = self.store(node)?;
-        let lookup = store.version(store.epoch(), key).ok()?;
-        Some((lookup.found?, lookup.staged.is_none()))
-    }
-
-    pub(in crate::cluster) fn version_at(&self, node: NodeId, key: &Key) -> Option<Version> {
-        self.held_of(node, key).map(|(version, _)| version)
-    }
-
     /// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
     pub(in crate::cluster) fn durable_versions(&self) -> impl Fn(NodeId, &Key) -> Option<Version> {
         let disks: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>> = RefCell::default();

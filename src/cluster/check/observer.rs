@@ -10,20 +10,24 @@ mod values;
 
 use std::collections::BTreeMap;
 
-use self::{availability::Impairments, durability::Confirmations};
+use self::availability::Impairments;
+use self::durability::Confirmations;
+use super::checkers::Checkers;
+use super::probes::Probe;
+use super::rules::Finding;
+use super::rules::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
+use super::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
+use super::rules::moves::RebalanceChecker;
 use crate::api::latency::Latency;
-use crate::cluster::check::rules::Finding;
-use crate::cluster::check::rules::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
-use crate::cluster::check::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
-use crate::cluster::check::rules::moves::RebalanceChecker;
+use crate::cluster::world::World;
 use crate::cluster::world::event::SimEvent;
-use crate::cluster::{Checkers, Cluster, NodeId, OPERATOR, Probe, World};
+use crate::cluster::{Cluster, OPERATOR};
 use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::membership::{MemberState, MemberView};
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, Time, Version};
+use crate::types::{Epoch, NodeId, Time, Version};
 
 /// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
@@ -325,10 +329,6 @@ impl World {
         }
         let Some(since) = self.network_sound_since() else { return false };
         self.has_passed(since.max(self.faults.last_disruption), bound)
-    }
-
-    pub(in crate::cluster) fn has_passed(&self, since: Time, bound: Time) -> bool {
-        since.plus(bound) <= self.now
     }
 
     /// Returns the time in which all views learn of a death, or of a return.

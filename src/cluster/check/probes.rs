@@ -8,11 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Checkers, Cluster, NodeId, World};
+use super::checkers::Checkers;
+use crate::cluster::Cluster;
+use crate::cluster::world::World;
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::ring::topology::Stage;
-use crate::types::{Version, named_enum};
+use crate::types::{NodeId, Version, named_enum};
 
 named_enum! {
     /// A situation that the simulation has to reach.
@@ -95,7 +97,7 @@ impl Cluster {
         let Some(observer) = &self.checkers.observer else { return BTreeMap::new() };
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
-            (Probe::ReadRepair, self.clients.metrics.read_repairs),
+            (Probe::ReadRepair, self.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
             (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use super::*;
 use crate::api::{HealScope, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
-use crate::cluster::record::metrics::{OpStatus, OperationKind};
+use crate::cluster::record::metrics::OperationKind;
+use crate::cluster::world::clients::OpStatus;
 use crate::cluster::world::network::Traffic;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::protocol::election::HardState;
@@ -172,7 +173,7 @@ fn detects_inconsistent_counters() {
     cluster.world.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
-    cluster.clients.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
+    cluster.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
     assert_eq!(found(&mut cluster), ["STAT-1"], "an operation of one node and not of the cluster");
 }
 
@@ -425,7 +426,7 @@ fn detects_misdirected_and_miscounted_hints() {
     let now = cluster.world.now;
     cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
     assert_eq!(found(&mut cluster), ["HINT-2"]);
-    cluster.clients.hints_of_gone.created += 1;
+    cluster.metrics.hints_of_gone.created += 1;
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);
 }
 

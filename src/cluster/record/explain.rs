@@ -4,8 +4,8 @@
 //! the details: `node3  suspect  node1 phi 8.1`.
 
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::cluster::record::digest::NO_OPERATION;
 use crate::cluster::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
-use crate::cluster::world::event::NO_OPERATION;
 use crate::cluster::{Cluster, NodeId, OperationId};
 use crate::types::Time;
 

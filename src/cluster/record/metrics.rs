@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use crate::api::{Error, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
+use crate::api::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, RepairCounts, WriteSummary};
+use crate::cluster::Cluster;
 use crate::cluster::check::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
-use crate::cluster::{Cluster, NodeId, World};
+use crate::cluster::world::World;
+use crate::cluster::world::clients::OpStatus;
 use crate::protocol::hints::HintCounts;
-use crate::types::{Time, named_enum};
+use crate::types::{NodeId, Time, named_enum};
 
 named_enum! {
     /// The kind of a client operation.
@@ -22,26 +24,6 @@ named_enum! {
         Put = "put",
         Get = "get",
         Delete = "del",
-    }
-}
-
-/// The outcome of a client operation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cluster) enum OpStatus {
-    Ok,
-    Failed,
-    Indeterminate,
-}
-
-impl OpStatus {
-    pub(in crate::cluster) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
-        match answer {
-            Ok(_) => OpStatus::Ok,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
-                OpStatus::Indeterminate
-            }
-            Err(_) => OpStatus::Failed,
-        }
     }
 }
 
@@ -55,6 +37,9 @@ pub(in crate::cluster) struct Metrics {
     pub(in crate::cluster) read_repairs: u64,
     /// Answers that were dropped because they were meant for an earlier process of a node.
     pub(in crate::cluster) late_answers: u64,
+    /// The hint counts of processes that have ended.
+    pub(in crate::cluster) hints_of_gone: HintCounts,
+    pub(in crate::cluster) repairs: RepairCounts,
 }
 
 /// The counts and latencies of a group of operations.
@@ -141,7 +126,7 @@ fn histogram() -> Histogram<u64> {
 impl Cluster {
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
     pub fn metrics(&self) -> MetricsReport {
-        let metrics = &self.clients.metrics;
+        let metrics = &self.metrics;
         let of_kind = |kind| metrics.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
         let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
         for ((node, kind), stats) in &metrics.stats {
@@ -155,11 +140,11 @@ impl Cluster {
         MetricsReport {
             operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
             nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
-            in_flight: self.clients.counts().in_flight,
+            in_flight: self.world.clients.counts().in_flight,
             messages: self.world.network.counts(),
             late_answers: metrics.late_answers,
             read_repairs: metrics.read_repairs,
-            repairs: self.changes.repairs,
+            repairs: self.metrics.repairs,
             hints: self.hint_counts(),
             lost_to_skew: losses(&self.checkers.acks.lost_to_skew),
             lost_to_conflict: losses(&self.checkers.acks.lost_to_conflict),
@@ -170,7 +155,7 @@ impl Cluster {
 
     /// Returns the hint counts of all processes, including those that have ended.
     pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
-        let mut counts = self.clients.hints_of_gone.clone();
+        let mut counts = self.metrics.hints_of_gone.clone();
         for (_, process) in self.world.processes() {
             counts.add(&process.node.hints().counts());
         }

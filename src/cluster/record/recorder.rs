@@ -12,17 +12,19 @@ mod traffic;
 
 use std::collections::VecDeque;
 
+use self::keys::TypedKeys;
+use self::logs::LogRecorder;
+use self::state::StateRecorder;
 use self::tape::{GroupId, Sample, Tape};
-use self::{keys::TypedKeys, logs::LogRecorder, state::StateRecorder};
-use crate::api::Error;
-use crate::api::recording::{Activity, AsText, Label, OperationStart, RecordedEvent, Recording, RecordingHeader};
-use crate::api::recording::{ShortKey, ShortValue, TimedEvent};
-use crate::api::{OpReport, WriteSummary};
+use super::trace::TraceEvent;
+use crate::api::recording::{
+    Activity, AsText, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, TimedEvent,
+};
+use crate::api::{Error, OpReport, WriteSummary};
 use crate::cluster::check::ack_history::AckHistory;
-use crate::cluster::push_bounded;
-use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::{Cluster, OperationId, World};
-use crate::protocol::envelope::{Envelope, RequestId};
+use crate::cluster::world::World;
+use crate::cluster::{Cluster, push_bounded};
+use crate::protocol::envelope::{Envelope, OperationId, RequestId};
 use crate::types::{Key, Level, NodeId, Value, Version, escape};
 
 #[derive(Debug, Default)]
@@ -382,12 +384,6 @@ impl Recorder {
 
     pub fn on_explained(&mut self, OperationId(op): OperationId) {
         self.tape.explain_operation(op);
-    }
-}
-
-impl World {
-    fn shared_label(&self, node: NodeId) -> Label {
-        self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
     }
 }
 

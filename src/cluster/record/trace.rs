@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::push_bounded;
+use crate::protocol::envelope::Envelope;
 use crate::types::{Key, NodeId, Time, Version};
 
 /// The trace of one run.
@@ -135,6 +136,15 @@ const ROUTINE_KINDS: [&str; 11] =
 pub const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.
 pub const KEPT_EVENTS: usize = 8_192;
+
+impl Envelope {
+    /// Adds the description of this message to a trace event. `peer` is the node at the other end.
+    pub(crate) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
+        let key = self.key().cloned();
+        let version = self.body.version();
+        TraceEvent { what: self.name(), peer: Some(peer), key, number: self.number(), version, ..event }
+    }
+}
 
 #[cfg(test)]
 mod tests;

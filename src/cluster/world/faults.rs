@@ -20,16 +20,19 @@
 //! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
+use super::World;
+use super::event::SimEvent;
+use super::trap::{Trap, TrapEffect};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, HealReport, HealScope, KillStage};
+use crate::cluster::Cluster;
+use crate::cluster::check::probes::Probe;
 use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::{Cluster, NodeId, Probe, SimEvent, World};
 use crate::protocol::envelope::Envelope;
 use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
-use crate::types::{Partition, Time};
+use crate::types::{NodeId, Partition, Time};
 
 /// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.
 const SLOW_DISK: f64 = 100.0;
@@ -69,45 +72,6 @@ struct PausedInbox {
     events: Vec<SimEvent>,
     /// The number of network messages among them.
     messages: usize,
-}
-
-/// A fault that strikes once, at a chosen message: "kill node2 at its second `vote`".
-///
-/// Random faults hardly ever hit the few microseconds between two control messages.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Trap {
-    /// The node that sends or receives the message.
-    pub node: String,
-    /// The type of the message, as the trace names it: `vote`, `propose`, `fence`. With [`Trap::DISK_SYNC`] the trap
-    /// waits for a sync of the node's log instead.
-    pub message: &'static str,
-    /// The position of the message among those of its type, counted from 1.
-    pub nth: u32,
-    /// The fault that strikes.
-    pub effect: TrapEffect,
-}
-
-impl Trap {
-    /// Stands for a commit that syncs. A node that such a trap kills dies just before the sync is done.
-    pub const DISK_SYNC: &str = "disk sync";
-}
-
-/// The effect of a [`Trap`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TrapEffect {
-    /// The message is lost.
-    Lose,
-    /// The message arrives this much later.
-    Delay(Time),
-    /// The message arrives a second time, this much later.
-    Repeat(Time),
-    /// The node dies right after it has sent or received the message.
-    Kill {
-        /// True if the node also loses power.
-        power_loss: bool,
-        /// The time until it restarts.
-        down_for: Time,
-    },
 }
 
 impl Faults {
@@ -385,7 +349,7 @@ impl Cluster {
         // The kill is an event of its own, because the outputs of a node are being handled right now.
         for (&node, (at, _)) in &self.world.faults.kills {
             if at.stage() == stage {
-                self.queue.schedule(self.world.now, SimEvent::ScheduledKill { node });
+                self.world.queue.schedule(self.world.now, SimEvent::ScheduledKill { node });
             }
         }
     }
@@ -426,13 +390,13 @@ impl Cluster {
             TrapEffect::Repeat(more) => {
                 self.world.network.count_duplicate();
                 let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
-                self.queue.schedule(self.world.now.plus(delay).plus(more), duplicate);
+                self.world.queue.schedule(self.world.now.plus(delay).plus(more), duplicate);
                 Some(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
                 let wait = if node == envelope.to { delay.plus(Time(1)) } else { Time(0) };
-                self.queue.schedule(self.world.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                self.world.queue.schedule(self.world.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
@@ -443,7 +407,7 @@ impl Cluster {
         let sprung = self.take_trap(&[node], Trap::DISK_SYNC);
         if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
             self.checkers.hit(Probe::CrashBeforeSync, 1);
-            self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
+            self.world.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
         }
     }
 
@@ -470,13 +434,13 @@ impl Cluster {
     pub(crate) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
         if self.crash(node, power_loss) {
             self.checkers.hit(Probe::CrashAtMessage, 1);
-            self.queue.schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
+            self.world.queue.schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
         }
     }
 
     /// Returns true if a sprung trap has yet to kill or restart its node.
     pub(crate) fn is_trap_pending(&self) -> bool {
-        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
+        self.world.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
     /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.
@@ -615,27 +579,6 @@ impl World {
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
         Fault::Partition { sides: sides.iter().map(|side| self.labels_of(side)).collect(), is_one_way: *is_one_way }
-    }
-}
-
-impl fmt::Display for Trap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Trap { node, message, nth, effect } = self;
-        if *message == Trap::DISK_SYNC {
-            write!(f, "just before sync {nth} of {node}: ")?;
-        } else {
-            write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
-        }
-
-        match effect {
-            TrapEffect::Lose => write!(f, "lose it"),
-            TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.0 / 1_000),
-            TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.0 / 1_000),
-            TrapEffect::Kill { power_loss, down_for } => {
-                let how = if *power_loss { " --power-loss" } else { "" };
-                write!(f, "kill {node}{how}, and restart it after {} ms", down_for.0 / 1_000)
-            }
-        }
     }
 }
 

@@ -16,10 +16,11 @@ use std::sync::Arc;
 
 use super::host::Host;
 use crate::api::{DiskCorruption, Error, PowerLossReport, RestartReport};
+use crate::cluster::Cluster;
 use crate::cluster::check::ack_history::UnsyncedLoss;
+use crate::cluster::check::probes::Probe;
 use crate::cluster::data_dir::files_remain;
 use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::{Cluster, NodeId, Probe};
 use crate::node::{Durability, Node, NodeConfig};
 use crate::protocol::agent::Agent;
 use crate::protocol::hlc::is_from_future;
@@ -30,7 +31,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::storage::store::{Lookup, RecoveredState};
-use crate::types::{Key, Level, Time, Version};
+use crate::types::{Key, Level, NodeId, Time, Version};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Time = Time(100_000);
@@ -65,7 +66,7 @@ impl Cluster {
         disk.clear_faults();
         // The new boot id comes first: a node that has lost data without knowing it would answer reads.
         self.world.dir.count_power_loss(label)?;
-        let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
+        let cut = disk.power_loss_torn(&mut || self.world.crash_rng.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
 
         self.apply_disk_fault(id);
@@ -181,7 +182,7 @@ impl Cluster {
     }
 
     fn flip_a_bit(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
-        let mut below = |len: usize| self.crash_rng.below(len.max(1) as u64) as usize;
+        let mut below = |len: usize| self.world.crash_rng.below(len.max(1) as u64) as usize;
         let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
         let Some(segment) = segments.get(below(segments.len())) else { return Ok(()) };
 
@@ -253,7 +254,7 @@ impl Cluster {
             }
             if self.world.topology.record().voters == [id] {
                 // No other voter remembers the terms that it has led, so it may lead an earlier one next.
-                self.changes.term = 0;
+                self.world.ready_term = 0;
             }
         }
 
@@ -318,11 +319,11 @@ impl Cluster {
             agent: self.world.config.agents.clone(),
             hints: self.world.config.hints,
             // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
-            newest_term: (self.world.nodes.len() == 1).then_some(self.changes.elected),
+            newest_term: (self.world.nodes.len() == 1).then_some(self.world.elected_term),
             witness: Witness::default(),
             boot: self.world.dir.boot_id(label),
             is_first: generation == 0,
-            rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),
+            rng: self.world.streams.stream(&format!("start {generation} of node {}", id.0)),
         }
     }
 
@@ -375,7 +376,7 @@ impl Cluster {
         if let Some(process) = self.world.nodes.get_mut(&id).and_then(|host| host.process.take()) {
             self.world.faults.last_disruption = self.world.now;
             // The metrics cover the whole session, so the counts must outlive the process.
-            self.clients.hints_of_gone.add(&process.node.end());
+            self.metrics.hints_of_gone.add(&process.node.end());
         }
         self.checkers.on_faults_changed(&self.world);
         was_up
@@ -434,11 +435,11 @@ impl Cluster {
     pub(crate) fn log_clock(&mut self) {
         let now = self.world.now;
         let interval = if self.world.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
-        if now.since(self.clock_logged) < interval {
+        if now.since(self.world.clock_logged) < interval {
             return;
         }
 
-        self.clock_logged = now;
+        self.world.clock_logged = now;
         for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
             self.with_node(id, |node, _| node.note_clock(now));
         }

@@ -5,22 +5,24 @@
 use std::collections::BTreeMap;
 
 use super::BOOTED_BEFORE;
+use super::delays::Delays;
+use super::event::SimEvent;
 use super::host::{HostProcess, is_in_own_topology};
+use super::network::{MessageFate, Traffic, times};
 use crate::api::Error;
 use crate::api::latency::Latency;
+use crate::cluster::Cluster;
+use crate::cluster::check::probes::Probe;
 use crate::cluster::record::recorder::UNRECORDED;
 use crate::cluster::record::trace::TraceEvent;
-use crate::cluster::world::delays::Delays;
-use crate::cluster::world::network::{MessageFate, Traffic, times};
-use crate::cluster::{Cluster, NodeId, Probe, SimEvent};
 use crate::node::{CommitResult, Durability, Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::{Origin, Reply, Request};
 use crate::storage::log::SyncPolicy;
-use crate::types::Time;
 use crate::types::rng::Rng;
+use crate::types::{NodeId, Time};
 
 /// The delays that [`Cluster::set_delays`] has set.
 #[derive(Debug)]
@@ -54,7 +56,8 @@ impl Cluster {
     pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
         let data_centres = data_centres.iter().map(|(label, number)| Ok((self.world.find(label)?, *number)));
         let data_centres = data_centres.collect::<Result<_, Error>>()?;
-        self.delays = Some(Box::new(RequestDelays { delays, data_centres, rng: self.streams.stream("delays") }));
+        self.world.delays =
+            Some(Box::new(RequestDelays { delays, data_centres, rng: self.world.streams.stream("delays") }));
         Ok(())
     }
 
@@ -86,7 +89,9 @@ impl Cluster {
             if outputs.is_empty() {
                 if let Some(durability) = process.node.begin_commit() {
                     self.schedule_commit(id, generation, durability);
-                    let Some(same) = self.world.process_mut(id) else { break };
+                    let Some(same) = self.world.nodes.get_mut(&id).and_then(|host| host.process.as_mut()) else {
+                        break;
+                    };
                     process = same;
                 }
 
@@ -94,7 +99,7 @@ impl Cluster {
                 if process.timer.is_none_or(|timer| timer.at() > now) {
                     // The node counts in monotonic time. A timer in the same microsecond could keep time from moving.
                     let at = process.node.wake_at().since(BOOTED_BEFORE).max(now.plus(Time(1)));
-                    self.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
+                    self.world.queue.reset(&mut process.timer, at, SimEvent::Timer { node: id, generation });
                 }
                 break;
             }
@@ -115,7 +120,11 @@ impl Cluster {
         let syncs = self.world.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
         // The delays of `set_delays` replace those of the disks.
-        let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
+        let delay = if self.world.delays.is_some() {
+            Time(0)
+        } else {
+            times(latency.sample(&mut self.world.disk_rng), slowness)
+        };
         let ends = self.world.now.plus(delay);
 
         if slowness > 1.0
@@ -129,7 +138,7 @@ impl Cluster {
             // Of two events at one time, the one that was scheduled first is played first.
             self.spring_sync_trap(id, ends);
         }
-        self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
+        self.world.queue.schedule(ends, SimEvent::Committed { node: id, generation });
     }
 
     /// Returns the process of a node, unless it has been killed or replaced since `generation`.
@@ -142,7 +151,7 @@ impl Cluster {
         if self.same_process(id, generation).is_none() {
             return;
         }
-        self.disk_work += 1;
+        self.world.disk_work += 1;
 
         let Some(CommitResult { durability, replies, failure }) = self.step_node(id, Node::commit).flatten() else {
             return;
@@ -180,7 +189,7 @@ impl Cluster {
         self.observe_outgoing(&envelope);
         let number = self.record(|recorder, world| recorder.on_send(world, &envelope)).unwrap_or(UNRECORDED);
         if !envelope.travels() {
-            self.queue.schedule(self.world.now, SimEvent::Arrive { envelope, is_damaged: false, number });
+            self.world.queue.schedule(self.world.now, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
         }
 
@@ -214,14 +223,14 @@ impl Cluster {
         if let Some(delay) = again {
             self.note_message(&envelope, [from, to], "duplicate", 0);
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(self.world.now.plus(delay), duplicate);
+            self.world.queue.schedule(self.world.now.plus(delay), duplicate);
         }
 
-        let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
+        let delay = self.world.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
         let Some(delay) = self.spring_trap(&envelope, delay, number) else {
             return self.lose_message(&envelope, number, "drop");
         };
-        self.queue.schedule(self.world.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
+        self.world.queue.schedule(self.world.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }
 
     /// Shows a message to the move tracker and the checkers before it is sent, also if it is for the sender itself.
@@ -355,7 +364,7 @@ impl Cluster {
         let Some(HostProcess { node, .. }) = self.world.process(to) else { return };
         if request_id.run().is_some_and(|run| run != node.run()) {
             // The answer is meant for an earlier process of this node.
-            self.clients.metrics.late_answers += 1;
+            self.metrics.late_answers += 1;
             return;
         }
 
@@ -372,7 +381,7 @@ impl Cluster {
                         self.checkers.acks.on_confirmed(key, version, from);
                     }
                     // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
-                    None if !task.has_confirmed(from) => self.clients.metrics.read_repairs += 1,
+                    None if !task.has_confirmed(from) => self.metrics.read_repairs += 1,
                     _ => {}
                 }
             }
@@ -423,7 +432,7 @@ impl Cluster {
                     what: if is_done { "" } else { "failed" },
                     ..self.world.event_at(id, "upkeep")
                 });
-                self.disk_work += 1;
+                self.world.disk_work += 1;
             }
         }
     }

@@ -4,12 +4,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{GroupId, Recorder, operation_of, text};
+use super::tape::GroupId;
+use super::{Recorder, operation_of, text};
 use crate::api::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
-use crate::cluster::{World, push_bounded};
+use crate::cluster::push_bounded;
+use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
-use crate::types::{Entry, Key, NodeId, Value, Version};
+use crate::types::{Entry, Key, NodeId, Version};
 
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
@@ -129,24 +131,6 @@ impl Recorder {
             None => versions.remove(&node),
         };
         push_bounded(events, event, MAX_EVENTS);
-    }
-}
-
-impl World {
-    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged: reading it would
-    /// write it early, and so change what a crash takes.
-    fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
-        if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
-            return None;
-        }
-        self.store(node)?.peek(key).ok()
-    }
-
-    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
-    /// Unlike a read, this changes nothing.
-    pub fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
-        let entry = self.entry_at(self.find(node).ok()?, &Key::new(key).ok()?)?;
-        Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
     }
 }
 

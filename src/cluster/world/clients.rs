@@ -1,0 +1,59 @@
+//! The clients that wait for an answer. Each sits beside its coordinator, so its request takes no network time.
+
+use std::collections::BTreeMap;
+
+use crate::api::{Error, OperationCounts};
+use crate::node::ClientRequest;
+use crate::protocol::envelope::OperationId;
+use crate::types::{Epoch, NodeId, Time};
+
+/// The operations in flight, and the counts of all operations.
+#[derive(Debug, Default)]
+pub(crate) struct PendingClients {
+    pub(crate) open: BTreeMap<OperationId, Box<PendingClient>>,
+    pub(crate) counts: OperationCounts,
+    pub(crate) next_operation: u64,
+}
+
+/// A client that waits for its answer.
+#[derive(Debug)]
+pub(crate) struct PendingClient {
+    pub(crate) coordinator: NodeId,
+    pub(crate) request: ClientRequest,
+    /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
+    pub(crate) ttl: Option<Time>,
+    pub(crate) started: Time,
+    /// The coordinator's epoch at the start.
+    pub(crate) epoch: Epoch,
+}
+
+impl PendingClients {
+    pub(crate) fn counts(&self) -> OperationCounts {
+        OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
+    }
+
+    /// Returns the open operations of a coordinator, with their start times.
+    pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
+        self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
+    }
+}
+
+/// The outcome of a client operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OpStatus {
+    Ok,
+    Failed,
+    Indeterminate,
+}
+
+impl OpStatus {
+    pub(crate) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
+                OpStatus::Indeterminate
+            }
+            Err(_) => OpStatus::Failed,
+        }
+    }
+}

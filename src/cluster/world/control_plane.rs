@@ -1,0 +1,136 @@
+//! The true state of the control plane: leaders, voters and topologies. Each node knows only a part of it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::World;
+use crate::api::RingReport;
+use crate::node::{self, MemberHealth};
+use crate::protocol::agent::{Agent, LeaderTask};
+use crate::ring::Member;
+use crate::ring::topology::Topology;
+use crate::storage::StorageError;
+use crate::types::{Key, NodeId, Version};
+
+/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ChangeKind {
+    Add,
+    Remove { is_forced: bool },
+    Clear(Version),
+    Repair,
+    Resume,
+    Task(LeaderTask),
+}
+
+impl World {
+    /// Returns true if the failure detector of `observer` considers `node` alive.
+    pub(crate) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
+        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
+    }
+
+    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid it from then on.
+    pub(crate) fn is_known_to_hang(&self, node: NodeId) -> bool {
+        let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
+        self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
+    }
+
+    /// Returns true if `node` keeps a `key` that it has just confirmed.
+    ///
+    /// It drops the key if it was to gain it in a change that has aborted.
+    pub(crate) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
+        self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
+    }
+
+    /// Returns the topology that `node` has adopted.
+    pub(crate) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
+        Some(self.process(node)?.replica().topology())
+    }
+
+    pub(crate) fn is_ready_to_lead(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
+    }
+
+    /// Returns true if a node is up and runs no change.
+    pub(crate) fn is_idle(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.change().is_none())
+    }
+
+    /// Returns the leader with the newest term among those that can propose and are not paused.
+    pub(crate) fn ready_leader(&self) -> Option<NodeId> {
+        let ready = self.nodes.keys().copied().filter(|node| self.is_ready_to_lead(*node));
+        ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
+    }
+
+    pub(crate) fn leader_agent(&self) -> Option<&Agent> {
+        self.agent(self.ready_leader()?)
+    }
+
+    /// Returns the current term of a node, or 0 if it is down.
+    pub(crate) fn term_of(&self, node: NodeId) -> u64 {
+        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
+    }
+
+    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is empty.
+    pub(crate) fn missing_voters(&self) -> BTreeSet<NodeId> {
+        self.missing_of(&self.topology.record().voters)
+    }
+
+    /// Like [`World::missing_voters`], for any set of voters.
+    pub(crate) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
+        node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
+    }
+
+    /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
+    pub(crate) fn health_of(&self, id: NodeId) -> MemberHealth {
+        MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
+    }
+
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
+    pub(crate) fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
+    }
+
+    /// Returns the current ring: each member's share, and every token. O(tokens).
+    pub(crate) fn ring(&self) -> RingReport {
+        RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())
+    }
+
+    /// Returns the members of the current ring, in the order in which they joined.
+    pub(crate) fn ring_members(&self) -> &[Member] {
+        &self.topology.record().members
+    }
+
+    /// Returns a node's state in one word. If several apply, it returns the worst.
+    pub(crate) fn state(&self, id: NodeId) -> &'static str {
+        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return "down" };
+        if let Some(error) = self.log_error(id) {
+            return if matches!(error, StorageError::DiskFull { .. }) { "read-only" } else { "stopped" };
+        }
+        if self.faults.is_paused(id) {
+            return "paused";
+        }
+        if host.is_recovering() {
+            return "recovering";
+        }
+
+        match phase(&self.topology, id) {
+            'N' => "up",
+            // A retiring node is no member any more, so its phase looks like that of a joiner.
+            'J' if !host.is_retiring => "joining",
+            _ => "leaving",
+        }
+    }
+}
+
+/// Returns a node's part in the change that the topology names: `N`ormal, `J`oining or `L`eaving.
+pub(crate) fn phase(topology: &Topology, id: NodeId) -> char {
+    let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
+    if !is_in(&topology.record().members) {
+        return 'J';
+    }
+    match &topology.record().change {
+        Some((_, next)) if !is_in(next) => 'L',
+        _ => 'N',
+    }
+}

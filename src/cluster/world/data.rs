@@ -1,0 +1,156 @@
+//! Queries about the keys and versions that the nodes hold. They take no virtual time, and change nothing.
+
+use std::collections::BTreeMap;
+
+use super::World;
+use crate::api::{Error, Placement, StoredKeys};
+use crate::node::{MergedScan, list_page};
+use crate::storage::StorageError;
+use crate::storage::store::KeyListing;
+use crate::types::{Entry, Key, NodeId, Token, TokenRange, Value, Version};
+
+/// The most keys that [`World::each_version`] reads at once.
+const PAGE_KEYS: usize = 1_000;
+/// The most bytes that it reads at once.
+const PAGE_BYTES: usize = 1 << 20;
+
+impl World {
+    /// Returns the hash, the token and the preference list of a key.
+    pub(crate) fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
+        Placement::of(&Key::new(key)?, &self.topology)
+    }
+
+    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    pub(crate) fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        let node = node.map(|label| self.find_running(label)).transpose()?;
+        let keys = match node {
+            Some(id) => self.live_keys(id),
+            None => self.stored_keys().keys,
+        };
+
+        // The stores list keys in the order of their tokens.
+        let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
+        keys.sort_unstable();
+        Ok(keys)
+    }
+
+    /// Returns the number of distinct keys with a visible value on the nodes that are up.
+    pub(crate) fn count(&self) -> u64 {
+        self.stored_keys().keys.len() as u64
+    }
+
+    /// Returns each key's token and its size in bytes with the value, sorted by token.
+    pub(crate) fn key_sizes(&self) -> Result<Vec<(Token, u64)>, Error> {
+        let mut sizes = Vec::new();
+        for key in self.stored_keys().keys {
+            let replicas = self.topology.replicas(key.token()).as_slice();
+            let value = replicas.iter().find_map(|node| self.stored_value(*node, &key).transpose()).transpose()?;
+            if let Some(value) = value {
+                sizes.push((key.token(), (key.bytes().len() + value.len()) as u64));
+            }
+        }
+        sizes.sort_unstable();
+        Ok(sizes)
+    }
+
+    /// Reads a node's value of a key, bypassing its cache.
+    pub(crate) fn stored_value(&self, node: NodeId, key: &Key) -> Result<Option<Value>, Error> {
+        let Some(store) = self.store(node) else { return Ok(None) };
+        Ok(store.peek(key)?.and_then(|entry| entry.value))
+    }
+
+    /// Returns the keys with a visible value on a node; none if it is down.
+    pub(crate) fn live_keys(&self, id: NodeId) -> Vec<Key> {
+        let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
+        listing.into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect()
+    }
+
+    /// Returns a page of a node's table, and true if there is more. This works even if its log has failed.
+    pub(crate) fn list_node(
+        &self,
+        id: NodeId,
+        range: TokenRange,
+        after: Option<&Key>,
+        limit: usize,
+    ) -> (Vec<KeyListing>, bool) {
+        let Some(store) = self.store(id) else { return (Vec::new(), false) };
+        list_page(store, &self.topology, range, after, limit, self.now)
+    }
+
+    /// Calls `show` with every entry of a node that is up, a page at a time. It bypasses the cache and the counters.
+    pub(crate) fn each_version(&self, id: NodeId, show: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
+        let Some(store) = self.store(id) else { return Ok(()) };
+        let mut after: Option<Key> = None;
+        loop {
+            let (page, more) = store.entries(&[TokenRange::ALL], after.as_ref(), PAGE_KEYS, PAGE_BYTES)?;
+            after = page.last().map(|(key, _)| key.clone());
+            for (key, entry) in page {
+                show(key, entry);
+            }
+            if !more || after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
+    pub(crate) fn stored_keys(&self) -> StoredKeys {
+        let mut listings = Vec::new();
+        let mut copies = BTreeMap::new();
+        for &id in self.nodes.keys() {
+            let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
+            copies.insert(id, listing.iter().filter(|listed| listed.visible).count() as u64);
+            listings.push(listing);
+        }
+
+        // Tombstones are dropped only after the merge, so that one hides the older values on other nodes.
+        let visible = MergedScan::of_pages(listings).filter(|newest| newest.visible);
+        StoredKeys { keys: visible.map(|newest| newest.key).collect(), copies }
+    }
+
+    /// Returns the version of each key on a node that is up, including tombstones.
+    pub(crate) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
+        let Some(store) = self.store(id) else { return BTreeMap::new() };
+        let (versions, _) = store.versions(&[TokenRange::ALL], None, usize::MAX);
+        versions.into_iter().collect()
+    }
+
+    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including tombstones.
+    pub(crate) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
+        let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
+        for &id in self.nodes.keys().filter(|id| !leaving.contains(id)) {
+            for (key, version) in self.versions_at(id) {
+                let known = newest.entry(key).or_insert(version);
+                *known = version.max(*known);
+            }
+        }
+        newest
+    }
+
+    /// Returns the version of `key` on a running node, and true if it is in the log and not only staged.
+    pub(crate) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
+        let store = self.store(node)?;
+        let lookup = store.version(store.epoch(), key).ok()?;
+        Some((lookup.found?, lookup.staged.is_none()))
+    }
+
+    pub(crate) fn version_at(&self, node: NodeId, key: &Key) -> Option<Version> {
+        self.held_of(node, key).map(|(version, _)| version)
+    }
+
+    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged: reading it would
+    /// write it early, and so change what a crash takes.
+    pub(crate) fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
+        if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
+            return None;
+        }
+        self.store(node)?.peek(key).ok()
+    }
+
+    /// Returns the value of `key` on one node; `None` if the node is not running, or is just writing the value.
+    /// Unlike a read, this changes nothing.
+    pub(crate) fn peek(&self, node: &str, key: &[u8]) -> Option<Option<Value>> {
+        let entry = self.entry_at(self.find(node).ok()?, &Key::new(key).ok()?)?;
+        Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
+    }
+}
