@@ -23,9 +23,13 @@ mod change;
 pub(crate) mod check;
 mod control;
 mod data_dir;
+mod dispatch;
+mod faults;
 mod inspect;
+mod lifecycle;
 mod membership_view;
 mod movement;
+mod observers;
 pub(crate) mod record;
 mod requests;
 mod serving;
@@ -39,14 +43,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-use self::check::checkers::Checkers;
-use self::record::metrics::Metrics;
+use self::observers::Observers;
 use self::record::recorder::Recorder;
-use self::record::trace::{Trace, TraceEvent};
 use self::world::World;
 use self::world::event::SimEvent;
+use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::latency::Latency;
-use crate::api::{AdminCommand, ClusterSettings, Error, OpReport, OpenReport};
+use crate::api::{ClusterSettings, Error, OpReport, OpenReport};
 use crate::node::NodeOutput;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
@@ -216,10 +219,7 @@ struct InterruptState {
 #[derive(Debug)]
 pub struct Cluster {
     world: World,
-    checkers: Checkers,
-    metrics: Metrics,
-    trace: Trace,
-    recorder: Option<Box<Recorder>>,
+    observers: Observers,
     changes: change::ChangeLog,
     /// The answers that their callers have not taken yet.
     answers: BTreeMap<OperationId, Result<OpReport, Error>>,
@@ -228,8 +228,6 @@ pub struct Cluster {
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
     outputs: Vec<NodeOutput>,
-    /// Counts the requests that replicas have refused.
-    refusals: u64,
 }
 
 impl Cluster {
@@ -243,17 +241,13 @@ impl Cluster {
 
         let mut cluster = Cluster {
             world: World::new(config, dir),
-            checkers: Checkers::default(),
-            metrics: Metrics::default(),
-            trace: Trace::default(),
-            recorder: None,
+            observers: Observers::default(),
             changes: Default::default(),
             answers: BTreeMap::new(),
             workload: Default::default(),
             interrupt_flag: Arc::default(),
             interrupt: InterruptState::default(),
             outputs: Vec::new(),
-            refusals: 0,
         };
 
         if report.is_new {
@@ -274,18 +268,18 @@ impl Cluster {
 
     /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
     pub fn event_hash(&self) -> u64 {
-        self.trace.hash()
+        self.observers.trace.hash()
     }
 
     /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
     pub(crate) fn keep_only_counts(&mut self) {
-        self.trace.keep_only_hash();
-        self.metrics.is_count_only = true;
+        self.observers.trace.keep_only_hash();
+        self.observers.metrics.is_count_only = true;
     }
 
     /// Plays the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
-        self.record(Recorder::before_event);
+        self.observers.observe(&self.world, Observation::Stepping);
         let Some((at, event)) = self.world.queue.pop() else { return false };
         self.world.now = self.world.now.max(at);
 
@@ -293,13 +287,13 @@ impl Cluster {
         if let SimEvent::Arrive { envelope, number, .. } = &event
             && self.world.network.is_cut(envelope.from, envelope.to)
         {
-            self.lose_message(envelope, *number, "cut");
+            self.world.lose_message(envelope, *number, LossCause::Cut, &mut self.observers);
         } else if self.world.faults.delays(&event) {
-            self.defer(event);
+            self.world.defer(event, &mut self.observers);
         } else {
             self.play(event);
         }
-        self.record(Recorder::after_event);
+        self.observers.observe(&self.world, Observation::Stepped);
         true
     }
 
@@ -332,7 +326,7 @@ impl Cluster {
         while self.has_event_by(until) {
             self.step();
         }
-        self.record(Recorder::before_event);
+        self.observers.observe(&self.world, Observation::Stepping);
         self.world.now = until;
     }
 
@@ -382,43 +376,6 @@ impl Cluster {
                 Poll::Pending => assert!(self.step(), "a pending request has a timer or a message in the queue"),
             }
         }
-    }
-
-    fn play(&mut self, event: SimEvent) {
-        // Playing consumes the event and changes the agent, so the checkers' input is taken first.
-        let watched = match event.node() {
-            Some(node) if self.is_watched() => Some((node, self.world.involves_agent(&event))),
-            _ => None,
-        };
-
-        match event {
-            SimEvent::Arrive { envelope, is_damaged, number } => self.arrive(envelope, is_damaged, number),
-            SimEvent::Committed { node, generation } => self.on_committed(node, generation),
-            SimEvent::Timer { node, generation } => self.on_timer(node, generation),
-            SimEvent::ScheduledKill { node } => self.on_scheduled_kill(node),
-            SimEvent::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
-            // The node may have been started or removed meanwhile, and its disk may fail.
-            SimEvent::Reboot { node } => {
-                drop(self.start_admin(AdminCommand::Restart { label: self.world.label(node) }))
-            }
-            SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
-            SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
-            SimEvent::ClientTurn => {
-                self.record(|recorder, _| recorder.is_client_turn = true);
-                self.on_client_turn();
-                self.record(|recorder, _| recorder.is_client_turn = false);
-            }
-        }
-
-        if let Some((node, involves_agent)) = watched {
-            self.checkers.after_event(&self.world, node, involves_agent);
-        }
-    }
-
-    /// Adds an event to the trace and to the recording.
-    fn note(&mut self, event: TraceEvent) {
-        self.record(|recorder, world| recorder.on_trace(world, &event));
-        self.trace.record(event);
     }
 }
 

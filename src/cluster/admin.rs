@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::Receiver;
 use std::task::{Poll, ready};
 
+use super::Cluster;
 use super::change::ChangeEnd;
-use super::world::control_plane::ChangeKind;
-use super::{Cluster, OPERATOR};
+use super::world::observation::{ChangeKind, Observation, Sink};
 use crate::api::error::outcome;
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::node::{self, Now};
@@ -330,14 +330,14 @@ impl Cluster {
                 let serving = self.world.ids_where(|_, host| host.is_serving());
                 let contact = contact.or_else(|| serving.into_iter().find(|node| !self.world.is_known_to_hang(*node)));
 
-                self.create_node(&member, self.empty_topology(), contact)?;
+                self.create_node(&member, self.world.empty_topology(), contact)?;
                 (leader, ChangeKind::Add, Change::Add(member))
             }
             AdminWork::Remove { labels, force } => {
                 let leader = ready!(self.poll_idle_leader(timer))?;
                 let (nodes, change) = self.removal(labels, *force)?;
                 for node in nodes {
-                    self.note(self.world.event_at(node, "remove"));
+                    self.observers.observe(&self.world, Observation::Leaving(node));
                 }
                 (leader, ChangeKind::Remove { is_forced: matches!(change, Change::ForceRemove(_)) }, change)
             }
@@ -427,9 +427,9 @@ impl Cluster {
 
         // The founder begins at term 1. Its leaders would pass for deposed ones, and their changes would be ignored.
         self.world.ready_term = 0;
-        self.checkers.on_committed(&self.world, OPERATOR, &self.world.topology);
+        self.observers.observe(&self.world, Observation::Founded);
         self.hurry_election();
-        self.remove_former_members();
+        self.world.remove_former_members(&mut self.observers);
 
         let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
         Ok(self.move_report(&tracker, &TransferStats::default(), &[], self.world.now))

@@ -13,13 +13,13 @@ use std::mem;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
 use super::Cluster;
-use super::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
-use super::world::control_plane::ChangeKind;
+use super::world::observation::{ChangeKind, Observation, Sink};
 use crate::api::movement::MoveTracker;
 use crate::api::summary::stage_name;
 use crate::api::{ChangeUnderWay, Error, RingChangeReport};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
+use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::topology::Stage;
 use crate::types::{Key, NodeId, Time};
@@ -73,9 +73,14 @@ impl ChangeLog {
         self.running.as_ref().map(|running| running.kind)
     }
 
-    /// Returns the tracker of the change `id`, if that change is running and moves data.
-    pub(super) fn tracker_mut(&mut self, id: ChangeId) -> Option<&mut MoveTracker> {
-        self.running.as_mut().filter(|running| running.id == id)?.tracker.as_mut()
+    /// Shows a message to the tracker of the running change, if it is a request of that change.
+    pub(super) fn on_send(&mut self, envelope: &Envelope, now: Time) {
+        if let (Body::Request(request), RequestId::Change { change, .. }) = (&envelope.body, envelope.request_id)
+            && let Some(ObservedChange { id, tracker: Some(tracker), .. }) = &mut self.running
+            && *id == change
+        {
+            tracker.on_request(envelope.to, request, now);
+        }
     }
 
     /// Keeps the progress of a change whose leader gives it up or dies.
@@ -292,16 +297,14 @@ impl Cluster {
 
         if self.changes.current().is_none() {
             // The old leader's last proposal may have ended a change.
-            self.remove_former_members();
+            self.world.remove_former_members(&mut self.observers);
         }
         self.retry_change();
     }
 
     /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
     fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
-        let peer = Some(change.leader);
-        let number = self.world.topology.epoch().0;
-        self.note(TraceEvent { what: TAKEN_OVER, peer, number, ..self.world.event_at(leader, "change") });
+        self.observers.observe(&self.world, Observation::ChangeTakenOver { leader, from: change.leader });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
         let moved = self.machine(&change).map(|machine| machine.moved().clone());
@@ -332,17 +335,11 @@ impl Cluster {
     }
 
     fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
-        let ((complete, aborted), peer) = trace_words(change.kind);
-        let mut what = aborted;
-        let mut number = self.world.topology.epoch().0;
         if let ChangeOutcome::Complete(moved) = &mut outcome {
-            what = complete;
             moved.add_earlier(mem::take(&mut change.moved_before));
-            if matches!(change.kind, ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair)) {
-                number = self.count_repair(moved, change.started);
-            }
         }
-        self.note(TraceEvent { what, peer, number, ..self.world.event_at(change.leader, "change") });
+        let ObservedChange { leader, kind, started, .. } = change;
+        self.observers.observe(&self.world, Observation::ChangeEnded { leader, kind, outcome: &outcome, started });
 
         match (change.kind, outcome, &change.tracker) {
             (ChangeKind::Task(task), outcome, _) => {
@@ -372,36 +369,13 @@ impl Cluster {
             }
         }
 
-        self.remove_former_members();
+        self.world.remove_former_members(&mut self.observers);
         self.retry_change();
-    }
-
-    /// Adds a completed repair to the totals. Returns the number of versions that it streamed.
-    fn count_repair(&mut self, moved: &TransferStats, started: Time) -> u64 {
-        // The checkers may expect equal replicas only after a repair that has left out no node.
-        self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.world.topology.epoch()));
-
-        let versions: u64 = moved.pairs.values().map(|pair| pair.keys).sum();
-        let totals = &mut self.metrics.repairs;
-        totals.passes += 1;
-        totals.digests += moved.compared.digests;
-        totals.versions_streamed += versions;
-        totals.bytes_streamed += moved.pairs.values().map(|pair| pair.bytes).sum::<u64>();
-        totals.tombstones_collectable += moved.compared.tombstones;
-        totals.values_dropped += moved.compared.dropped;
-        versions
     }
 
     /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
     fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
-        let mut lost = Vec::new();
-        if is_forced {
-            let remaining = self.world.newest_versions(nodes);
-            let now = self.world.now;
-            self.checkers.on_forced_removal(&self.world, nodes, &remaining);
-            lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
-            lost.sort_unstable();
-        }
+        let lost = if is_forced { self.observers.checkers.write_off(&self.world, nodes) } else { Vec::new() };
 
         for id in nodes {
             if let Some(host) = self.world.nodes.get_mut(id) {
@@ -419,7 +393,7 @@ impl Cluster {
             return;
         }
 
-        let notes = self.remove_former_members();
+        let notes = self.world.remove_former_members(&mut self.observers);
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
             report.took = self.world.now.since(change.started);
@@ -459,26 +433,6 @@ impl Cluster {
             Error::ChangeAborted { label }
         }
     }
-}
-
-/// Returns the trace's words for a completed and for an aborted change, and the node that they are about.
-fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId>) {
-    use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
-    let words = match kind {
-        ChangeKind::Add => ("joining complete", "joining aborted"),
-        ChangeKind::Remove { .. } => ("leaving complete", "leaving aborted"),
-        ChangeKind::Clear(_) => ("clearing complete", "clearing aborted"),
-        ChangeKind::Task(HandOff(_)) => ("has handed over", "could not hand over"),
-        ChangeKind::Task(Restore(_)) => ("restored", "not restored"),
-        ChangeKind::Task(ReplaceVoters) => ("voters replaced", "voters not replaced"),
-        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair aborted"),
-        ChangeKind::Resume => ("resumed change complete", "resumed change aborted"),
-    };
-    let node = match kind {
-        ChangeKind::Task(HandOff(node) | Restore(node)) => Some(node),
-        _ => None,
-    };
-    (words, node)
 }
 
 #[cfg(test)]

@@ -5,10 +5,13 @@
 //! writes in flight, a ring change under way.
 
 pub(super) mod ack_history;
+mod answers;
 pub(super) mod checkers;
 mod control_plane;
 mod convergence;
 mod copies;
+mod losses;
+mod observe;
 pub(super) mod observer;
 pub mod probes;
 mod rings;
@@ -51,7 +54,8 @@ impl Cluster {
     /// Checks every invariant on the present state: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
     pub fn check(&mut self) -> CheckReport {
         // Violations that were found as they happened come first, since they are nearer to the cause.
-        let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
+        let violations =
+            self.observers.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
         let mut unchecked = if self.is_watched() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
         let mut report = CheckReport {
@@ -94,7 +98,7 @@ impl Cluster {
             notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
         }
 
-        let acks = &self.checkers.acks;
+        let acks = &self.observers.checkers.acks;
         for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
             if count > 0 {
                 notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
@@ -124,7 +128,7 @@ impl Cluster {
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
         equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
         let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
-        for ((status, total), sum) in totals.into_iter().zip(self.metrics.sums()) {
+        for ((status, total), sum) in totals.into_iter().zip(self.observers.metrics.sums()) {
             equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
         }
 
@@ -136,7 +140,7 @@ impl Cluster {
             // A failed log counts reads that it does not serve.
             if self.world.is_readable(id) {
                 reads += stats.reads;
-                served += process.values_read;
+                served += self.observers.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
             }
         }
         equal("reads of all nodes = reads the cluster has served", reads, served);
@@ -145,8 +149,8 @@ impl Cluster {
 
     /// KV-10: checks that only wrong clocks hide writes. KV-3 and KV-11 were checked at each answer, and are only counted.
     fn check_answers(&self, report: &mut CheckReport) {
-        let acks = &self.checkers.acks;
-        let values = &self.checkers.values;
+        let acks = &self.observers.checkers.acks;
+        let values = &self.observers.checkers.values;
         let lost = acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
         report.add("KV-3", values.reads, None);

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Cluster;
 use super::admin::WaitTimer;
-use super::world::disks::ClusterDir;
+use super::world::disks::{ClusterDir, files_remain};
 use super::world::host::Host;
-use super::{Cluster, NodeId};
+use super::world::observation::{Observation, Sink};
 use crate::api::{Error, OpenReport};
-use crate::cluster::record::trace::TraceEvent;
 use crate::node::{Durability, NodeConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
@@ -24,7 +24,7 @@ use crate::ring::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::storage::StorageError;
 use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, LogSummary, Note};
 use crate::storage::log::{Log, LogOptions, LogRecovery};
-use crate::types::{MAX_NODES, Time};
+use crate::types::{MAX_NODES, NodeId, Time};
 
 /// The result of reading all logs once.
 #[derive(Debug, Default)]
@@ -156,7 +156,7 @@ impl Cluster {
         }
         self.hurry_election();
         // All nodes have the newest topology now, which completes a clearing that only some logs had.
-        self.checkers.acks.on_cleared(newest.record().cleared_before);
+        self.observers.checkers.acks.on_cleared(newest.record().cleared_before);
 
         // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
         if has_nodes {
@@ -238,19 +238,20 @@ impl Cluster {
         let marks = Witness::from_text(&self.world.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
             let label = &*member.label;
-            self.insert_host(&member);
+            self.world.insert_host(&member, &mut self.observers);
 
             // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
             let mut witness = marks.clone();
             witness.retain(|node| node == member.id);
-            let config = NodeConfig { newest_term: Some(scan.term), witness, ..self.node_config(member.id, label) };
+            let config =
+                NodeConfig { newest_term: Some(scan.term), witness, ..self.world.node_config(member.id, label) };
 
             let recovered = self.start_process(config, &mut scan.cache)?;
             report.notes.extend(recovered.rollback_note(label));
-            self.note(TraceEvent { number: recovered.log.records, ..self.world.event_at(member.id, "open") });
+            self.observers.observe(&self.world, Observation::Recovered { node: member.id, log: &recovered.log });
         }
 
-        self.recover_ack_history()?;
+        self.observers.checkers.recover_ack_history(&self.world)?;
         for member in newest.nodes() {
             self.fence(member.id, newest)?;
         }
@@ -271,20 +272,6 @@ impl Cluster {
             Some(failure) => Err(Error::Storage(failure)),
             None => Err(Error::NodeDown { label: self.world.label(id) }),
         }
-    }
-
-    /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
-    fn recover_ack_history(&mut self) -> Result<(), Error> {
-        let Cluster { world, checkers, .. } = self;
-        for &id in world.nodes.keys() {
-            world.each_version(id, &mut |key, entry| {
-                let replicas = world.topology.replicas(key.token()).as_slice();
-                let mut running = replicas.iter().filter_map(|id| world.process(*id));
-                let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
-                checkers.acks.on_recovered(&key, &entry, id, replicas, is_deleted);
-            })?;
-        }
-        Ok(())
     }
 
     /// Stops all logs after the shared disk had no room for `file`, and returns a note for the operator.
@@ -310,11 +297,6 @@ impl Cluster {
     pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.world.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
-}
-
-/// Returns the note for a node that has left, but whose files could not be deleted.
-pub(super) fn files_remain(label: &str, why: &StorageError) -> String {
-    format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
 }
 
 #[cfg(test)]

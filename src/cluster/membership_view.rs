@@ -147,7 +147,7 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
         let (observer, agent) = self.find_observer(label)?;
-        let topology = self.world.topology_at(observer).unwrap_or_else(|| self.empty_topology());
+        let topology = self.world.topology_at(observer).unwrap_or_else(|| self.world.empty_topology());
         let views = agent.view(self.world.monotonic());
         let shares = shares(topology.ring(), usize::MAX);
         let own_log_bytes = self.world.store(observer).map(|store| store.stats().log_bytes);

@@ -5,19 +5,15 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 
 use super::Cluster;
-use super::check::ack_history::AckedWrite;
-use super::check::probes::Probe;
-use super::record::metrics::OperationKind;
-use super::record::recorder::Recorder;
-use super::record::trace::TraceEvent;
 use super::world::clients::{OpStatus, PendingClient};
 use super::world::event::SimEvent;
+use super::world::observation::{Observation, Sink};
 use crate::api::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
 use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
-use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, ErrorCode, Key, Level, LimitError, NodeId, Time};
+use crate::protocol::operation::Outcome;
+use crate::types::{ErrorCode, Key, Level, LimitError, NodeId, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -105,46 +101,33 @@ impl Cluster {
 
     /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
     fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
-        let kind = kind_of(&op);
+        let is_write = !matches!(op, ClientOp::Get);
         let levels = self.world.config.levels;
-        let level = options.level.unwrap_or(if kind == OperationKind::Get { levels.read } else { levels.write });
-        let coordinator = self.choose_coordinator(&key, kind != OperationKind::Get, level, options.via.as_deref());
+        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
+        let coordinator = self.choose_coordinator(&key, is_write, level, options.via.as_deref());
 
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
         if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
             self.world.clients.counts.issued += 1;
             self.world.clients.counts.failed += 1;
-            self.metrics.ended(None, kind, OpStatus::Failed, Time(0));
-            self.record(Recorder::on_refused);
+            self.observers.observe(&self.world, Observation::Refused(&op));
         }
         let coordinator = coordinator?;
 
-        let what = kind.name();
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
-        self.note(TraceEvent {
-            what,
-            key: Some(key.clone()),
-            number: id.0,
-            ..self.world.event_at(coordinator, "start")
-        });
-        let value = if let ClientOp::Put { value, .. } = &op { value.as_ref() } else { None };
-        self.record(|recorder, world| recorder.on_start(world, id, coordinator, (what, &key, value), level));
-
-        let is_foreign = options.via.is_some() && !self.world.topology.is_replica(coordinator, key.token());
-        self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
-        self.checkers.on_request(&self.world, id, &key, level);
 
         let epoch =
             self.world.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let request =
             ClientRequest { key, op, level, deadline: self.world.monotonic().plus(self.world.config.timeout) };
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
+        self.observers.observe(&self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
 
         if self.world.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
-            self.defer(SimEvent::ClientRequest { node: coordinator, operation: id });
+            self.world.defer(SimEvent::ClientRequest { node: coordinator, operation: id }, &mut self.observers);
             self.world.queue.schedule(self.world.now.plus(self.world.config.timeout), SimEvent::ClientTimeout(id));
         } else {
             self.on_client_request(id);
@@ -204,50 +187,12 @@ impl Cluster {
         }
     }
 
-    /// Records the version that a coordinator has given to a write.
-    pub(super) fn on_version(&mut self, node: NodeId, id: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
-        self.world.newest = self.world.newest.max(entry.version);
-        self.check_new_version(node, key, entry.version);
-
-        // The history trusts the node for the version only: the value comes from the client.
-        let (value, expires) = match self.world.clients.open.get(&id).map(|client| &client.request.op) {
-            Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
-            Some(ClientOp::Delete | ClientOp::Get) => (None, None),
-            None => (entry.value.clone(), entry.expires),
-        };
-        self.checkers.acks.on_write(key, &Entry { value, version: entry.version, expires });
-
-        // If a write gets another version, it keeps the start that was noted with its first one.
-        if self.world.process(node).is_none_or(|process| process.write_starts.contains_key(&id)) {
-            return;
-        }
-        let holds = |node, version| self.world.held_of(node, key).is_some_and(|(held, _)| held >= version);
-        let start = self.checkers.acks.start_write(key, replicas, self.world.now, holds);
-        if let Some(process) = self.world.process_mut(node) {
-            process.write_starts.insert(id, start);
-        }
-    }
-
-    /// Shows a coordinator's answer to the checkers, and passes it to the client.
+    /// Passes a coordinator's answer to its client.
     pub(super) fn on_outcome(&mut self, node: NodeId, answer: &ClientAnswer) {
-        match &answer.outcome {
-            Ok(Outcome::Stored { .. }) => {
-                self.checkers.on_acknowledged(&self.world, node, answer);
-                let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
-                self.checkers.hit(Probe::ExactQuorum, u64::from(is_exact));
-                self.checkers.on_stored(&self.world, node, answer);
-            }
-            Ok(Outcome::Found { .. }) => self.checkers.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
-            Ok(Outcome::Failed(_)) => self.check_failed_put(node, answer),
-            Ok(Outcome::Indeterminate(_)) | Err(_) => {}
-        }
-        self.record_write(node, answer);
-
-        // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
+        self.observers.observe(&self.world, Observation::Decided { node, answer });
+        // The client may have given up already.
         let Some(client) = self.world.clients.open.get(&answer.operation) else { return };
         let started = client.started;
-        self.checkers.check_available(&self.world, node, answer, (started, client.epoch));
-        self.checkers.check_not_hidden(&self.world, node, answer, started);
 
         let report = match &answer.outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
@@ -279,41 +224,11 @@ impl Cluster {
         self.finish(answer.operation, report);
     }
 
-    /// Enters an acknowledged or indeterminate write in the ack history.
-    fn record_write(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let Some(entry) = &answer.written else { return };
-        let Some(process) = self.world.process_mut(node) else { return };
-        let Some(start) = process.write_starts.remove(&answer.operation) else { return };
-
-        let key = &answer.key;
-        let now = self.world.now;
-        match &answer.outcome {
-            Ok(Outcome::Stored { newer, .. }) => {
-                // A node that confirmed as a future owner drops its copy if that ring change has aborted.
-                let holds = |node: &NodeId| self.world.keeps_confirmed(*node, key);
-                let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
-                let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
-                write.guarantee = Some((answer.planned.epoch, answer.level));
-                self.checkers.acks.on_stored(key, write, start, *newer, now);
-            }
-            Ok(Outcome::Indeterminate(_)) => self.checkers.acks.on_indeterminate(key, entry, &start, now),
-            Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
-        }
-    }
-
     fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
         let key = &answer.key;
         let entry = entry.as_ref();
         let version = entry.map(|entry| entry.version);
-
-        if let Some(entry) = entry {
-            self.checkers.acks.on_read(key, entry, self.world.latest_clock());
-        }
-        self.checkers.on_found(&self.world, answer.operation, node, key, version);
-        if let Some(version) = version {
-            self.checkers.on_returned(&self.world, node, answer, version);
-        }
 
         // A conflict is reported only once, so it must go to a report that a person sees.
         let is_seen = !self.world.is_served && !self.workload.waits_for(answer.operation);
@@ -322,14 +237,12 @@ impl Cluster {
             && answer.versions_seen > 1
             && let Some(winner) = version
         {
-            lost = self.checkers.acks.report_conflicts(Some((key, winner)));
+            lost = self.observers.checkers.acks.report_conflicts(Some((key, winner)));
         }
 
         let value = entry.and_then(|entry| entry.visible(self.world.clients_now_at(node))).cloned();
-        let is_expired = value.is_none() && entry.is_some_and(|entry| entry.value.is_some());
-        self.checkers.hit(Probe::ExpiredValue, u64::from(is_expired));
 
-        let missed = self.checkers.acks.missed(key, (version, value.is_some()), started);
+        let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
         let missed = missed.map(|write| MissedWrite {
             write: self.world.write_summary(write),
             before: started.since(write.acknowledged),
@@ -348,14 +261,6 @@ impl Cluster {
             lost: self.world.lost_writes(lost.iter()),
             took: self.world.now.since(started),
         }))
-    }
-
-    /// Schedules timeouts for the clients of a coordinator that has died or is paused.
-    pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
-        for (id, started) in self.world.clients.of(node) {
-            let deadline = started.plus(self.world.config.timeout);
-            self.world.queue.schedule(deadline.max(self.world.now), SimEvent::ClientTimeout(id));
-        }
     }
 
     /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
@@ -384,25 +289,15 @@ impl Cluster {
     /// Counts and records an answer, and delivers it to the client.
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.world.clients.open.remove(&id) else { return };
-        let PendingClient { coordinator, request: ClientRequest { key, op, .. }, started, .. } = *client;
-        let took = self.world.now.since(started);
+        let took = self.world.now.since(client.started);
 
         let counts = &mut self.world.clients.counts;
-        let status = OpStatus::of(&answer);
-        let (count, what) = match status {
-            OpStatus::Ok => (&mut counts.ok, "ok"),
-            OpStatus::Indeterminate => (&mut counts.indeterminate, "indeterminate"),
-            OpStatus::Failed => (&mut counts.failed, "failed"),
-        };
-        *count += 1;
-
-        self.checkers.on_answered(&self.world, id, coordinator, took);
-        self.metrics.ended(Some(coordinator), kind_of(&op), status, took);
-        if let Some(recorder) = &mut self.recorder {
-            recorder.on_end(&self.world, id, &key, what, &answer);
-            recorder.on_losses(&self.world, id, &self.checkers.acks);
+        match OpStatus::of(&answer) {
+            OpStatus::Ok => counts.ok += 1,
+            OpStatus::Indeterminate => counts.indeterminate += 1,
+            OpStatus::Failed => counts.failed += 1,
         }
-        self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.world.event_at(coordinator, "answer") });
+        self.observers.observe(&self.world, Observation::Answered { id, client: &client, answer: &answer });
 
         if !self.on_workload_answer(id, &answer, took) {
             self.answers.insert(id, answer);
@@ -450,13 +345,5 @@ impl NodeFacts for CoordinatorFacts<'_> {
 
     fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
         self.cluster.why_silent(node, Some(self.coordinator), known)
-    }
-}
-
-fn kind_of(op: &ClientOp) -> OperationKind {
-    match op {
-        ClientOp::Put { value: Some(_), .. } => OperationKind::Put,
-        ClientOp::Put { value: None, .. } | ClientOp::Delete => OperationKind::Delete,
-        ClientOp::Get => OperationKind::Get,
     }
 }

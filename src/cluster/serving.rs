@@ -33,7 +33,7 @@ impl Cluster {
     /// Switches to the mode that this module describes.
     pub(crate) fn serve_exclusively(&mut self) {
         self.world.is_served = true;
-        self.checkers.acks.limit_memory();
+        self.observers.checkers.acks.limit_memory();
     }
 
     /// Returns a count of the nodes' disk operations. While it stays the same, there is nothing new to sync.

@@ -199,7 +199,8 @@ impl Cluster {
         let options = RequestOptions { level: clients.options.level, via, ttl: None };
 
         let (due, started) = if is_read {
-            let due = Key::new(&key).ok().and_then(|key| self.checkers.acks.due(&key).map(|newest| (key, newest)));
+            let due =
+                Key::new(&key).ok().and_then(|key| self.observers.checkers.acks.due(&key).map(|newest| (key, newest)));
             (due, self.start_get(key.as_bytes(), &options))
         } else {
             clients.writes_begun += 1;
@@ -227,7 +228,7 @@ impl Cluster {
             && let Ok(OpReport::Read(report)) = answer
         {
             // The read need not return a write that has since been deleted, or lost with its nodes.
-            let is_due = self.checkers.acks.due(&key) >= Some(newest);
+            let is_due = self.observers.checkers.acks.due(&key) >= Some(newest);
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
 

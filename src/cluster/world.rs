@@ -1,4 +1,7 @@
-//! The state of a simulated cluster, with the lookups and clocks that all other files use.
+//! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the events to come.
+//!
+//! A method that changes the world takes a [`Sink`](observation::Sink), and tells it what happens. The world knows
+//! nothing of checkers and records. This file has its state, and the lookups and clocks that all other files use.
 
 pub(super) mod clients;
 pub(super) mod control_plane;
@@ -10,6 +13,7 @@ pub(super) mod faults;
 pub(super) mod host;
 pub(super) mod lifecycle;
 pub(super) mod network;
+pub(super) mod observation;
 pub(super) mod queue;
 pub(super) mod transport;
 pub(super) mod trap;
@@ -26,7 +30,6 @@ use self::network::Network;
 use self::queue::EventQueue;
 use self::transport::RequestDelays;
 use super::ClusterConfig;
-use super::record::trace::TraceEvent;
 use crate::api::Error;
 use crate::api::latency::Latency;
 use crate::api::recording::Label;
@@ -51,8 +54,6 @@ pub(crate) struct World {
     pub(crate) nodes: NodeMap,
     /// The label of every node that ever existed, for the trace.
     pub(crate) labels: BTreeMap<NodeId, Arc<str>>,
-    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
-    pub(crate) had_incarnations: BTreeMap<NodeId, u64>,
     /// The newest committed topology. A node's own topology may be older.
     pub(crate) topology: Arc<Topology>,
     pub(crate) faults: Faults,
@@ -69,13 +70,15 @@ pub(crate) struct World {
     pub(crate) streams: RngStreams,
     /// Counts the commits and maintenance steps of all nodes.
     pub(crate) disk_work: u64,
+    /// The number of the last message that a node has sent.
+    pub(crate) last_message: u64,
     /// Draws the duration of commits.
     disk_rng: Rng,
     /// Draws the damage that power losses and bit rot do.
     crash_rng: Rng,
     delays: Option<Box<RequestDelays>>,
     /// The time of the newest clock record in the logs.
-    clock_logged: Time,
+    pub(crate) clock_logged: Time,
 }
 
 impl World {
@@ -87,7 +90,6 @@ impl World {
             network: Network::new(config.latency.clone(), &streams),
             nodes: NodeMap::default(),
             labels: BTreeMap::new(),
-            had_incarnations: BTreeMap::new(),
             topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
             faults: Faults::default(),
             newest: Version::ZERO,
@@ -98,6 +100,7 @@ impl World {
             queue: EventQueue::new(),
             streams,
             disk_work: 0,
+            last_message: 0,
             disk_rng: streams.stream("disk"),
             crash_rng: streams.stream("crash"),
             delays: None,
@@ -131,14 +134,6 @@ impl World {
         let mut labels = self.labels_of(self.nodes.keys());
         labels.sort_unstable();
         labels
-    }
-
-    pub(crate) fn event(&self, kind: &'static str) -> TraceEvent {
-        TraceEvent::new(self.now, kind)
-    }
-
-    pub(crate) fn event_at(&self, node: NodeId, kind: &'static str) -> TraceEvent {
-        TraceEvent { node: Some(node), ..self.event(kind) }
     }
 
     pub(crate) fn label(&self, node: NodeId) -> String {

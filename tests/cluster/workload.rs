@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvsim::api::{Error, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::checkers::history::{self, HistoryAction, HistoryEntry};
 use kvsim::internals::types::Level;
 use kvsim::internals::types::rng::Rng;
 
@@ -16,7 +16,7 @@ pub(crate) struct Workload {
     clients: Vec<Option<Asked>>,
     next_value: u64,
     /// Of the keys that are read and written at quorum.
-    history: Vec<Observation<String>>,
+    history: Vec<HistoryEntry<String>>,
     /// Whether clients may see this error, at this level.
     allowed: Allowed,
     /// Errors that no client should have seen.
@@ -166,7 +166,7 @@ impl Workload {
             *self.answers.entry("ok").or_default() += 1;
         }
         if level == Level::Quorum {
-            self.history.push(Observation { key, start, finish, action });
+            self.history.push(HistoryEntry { key, start, finish, action });
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::checkers::history::{self, HistoryAction, HistoryEntry};
 use kvsim::internals::types::rng::Rng;
 
 const THREADS: u64 = 16;
@@ -290,16 +290,16 @@ struct Run<'a> {
 #[derive(Default)]
 struct History {
     /// Every call on the contended ones.
-    seen: Vec<Observation<u64>>,
+    seen: Vec<HistoryEntry<u64>>,
     /// What those hold that one thread had for itself.
     own: BTreeMap<String, u64>,
 }
 
-fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> HistoryAction) -> Observation<u64> {
+fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> HistoryAction) -> HistoryEntry<u64> {
     let start = ticks.fetch_add(1, Ordering::SeqCst);
     let action = call();
     let finish = Some(ticks.fetch_add(1, Ordering::SeqCst));
-    Observation { key, start, finish, action }
+    HistoryEntry { key, start, finish, action }
 }
 
 struct Worker<'a> {
@@ -309,7 +309,7 @@ struct Worker<'a> {
     written: u64,
     /// What the keys of this thread alone hold.
     own: BTreeMap<u64, u64>,
-    seen: Vec<Observation<u64>>,
+    seen: Vec<HistoryEntry<u64>>,
 }
 
 impl<'a> Worker<'a> {

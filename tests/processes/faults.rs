@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::internals::checkers::history::{self, Anomaly, HistoryAction, Observation};
+use kvsim::internals::checkers::history::{self, Anomaly, HistoryAction, HistoryEntry};
 use kvsim::internals::types::rng::{Rng, RngStreams};
 
 use super::load::Over;
@@ -131,13 +131,13 @@ enum Ending {
 }
 
 impl Call {
-    fn observation(&self) -> Option<Observation<u64>> {
+    fn observation(&self) -> Option<HistoryEntry<u64>> {
         let finish = match (&self.ending, self.action) {
             (Ending::Answered, _) => Some(self.finish),
             (Ending::Unknown(_), HistoryAction::Write(_)) => None,
             _ => return None,
         };
-        Some(Observation { key: self.key, start: self.start, finish, action: self.action })
+        Some(HistoryEntry { key: self.key, start: self.start, finish, action: self.action })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Histories of client calls, and their linearizability check.
 
-use kvsim::internals::checkers::history::{self, HistoryAction, Observation};
+use kvsim::internals::checkers::history::{self, HistoryAction, HistoryEntry};
 
 /// One call on one key, from `start` to `finish`.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub(crate) fn is_linearizable(calls: &[Call]) -> bool {
     some_choice_is_legal(&mut history, &unsure, &removals)
 }
 
-fn some_choice_is_legal(history: &mut [Observation<usize>], unsure: &[usize], removals: &[u64]) -> bool {
+fn some_choice_is_legal(history: &mut [HistoryEntry<usize>], unsure: &[usize], removals: &[u64]) -> bool {
     let Some((first, rest)) = unsure.split_first() else {
         return history::check(history).is_empty();
     };
@@ -46,13 +46,13 @@ fn some_choice_is_legal(history: &mut [Observation<usize>], unsure: &[usize], re
     })
 }
 
-fn observation(index: usize, call: &Call) -> Observation<usize> {
+fn observation(index: usize, call: &Call) -> HistoryEntry<usize> {
     let action = match call.what {
         What::Set(value) => HistoryAction::Write(value),
         What::Remove => HistoryAction::Write(FIRST_REMOVAL + index as u64),
         What::Get(value) => HistoryAction::Read(value),
     };
-    Observation { key: call.key, start: call.start, finish: Some(call.finish), action }
+    HistoryEntry { key: call.key, start: call.start, finish: Some(call.finish), action }
 }
 
 /// Above every value that is set.

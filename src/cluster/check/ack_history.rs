@@ -11,11 +11,13 @@
 mod lost_writes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::cluster::check::rules::{Holds, shown};
+use super::rules::{Holds, shown};
 use crate::protocol::operation::NodeList;
+use crate::ring::topology::Topology;
 use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
 pub(in crate::cluster) use lost_writes::{HiddenWrite, HiddenWrites, TimedWrite, WriteStart};
@@ -33,6 +35,8 @@ pub(in crate::cluster) struct AckHistory {
     /// The number of acknowledged writes.
     pub writes: u64,
     power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
+    /// The topology, and the versions on each node, when the node lost power. Kept until its next start.
+    pub held_at_power_loss: BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
     /// True if the history began with data found on disk.
     pub is_recovered: bool,
     pub lost_to_skew: HiddenWrites,

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ack_history::{AckHistory, MAX_FINDINGS};
+use super::observe::{EventNotes, ProcessNotes};
 use super::observer::Observer;
 use super::rules::Finding;
 use super::rules::election::VoterPromises;
@@ -26,7 +27,7 @@ use crate::ring::topology::Topology;
 use crate::storage::store::Store;
 use crate::types::{Epoch, Key, NodeId, Time, TokenRange, Version};
 
-/// Checks a run from outside. The cluster calls it at every step; it changes nothing.
+/// Checks a run from outside. It reads the observations of the world, and changes nothing.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Checkers {
     /// The start and the epoch of the last repair that reached every node.
@@ -39,6 +40,10 @@ pub(in crate::cluster) struct Checkers {
     pub values: ValueChecker,
     pub violations: ViolationLog,
     pub observer: Option<Box<Observer>>,
+    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
+    pub had_incarnations: BTreeMap<NodeId, u64>,
+    pub processes: BTreeMap<NodeId, ProcessNotes>,
+    pub event: EventNotes,
 }
 
 /// The first [`MAX_FINDINGS`] violations that were found as they happened, each with its time.

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use super::checkers::written_promises;
+use super::observer::{believed, is_removed, voter_state};
+use super::rules::membership::{GroundTruth, MembershipChecker};
+use super::rules::moves::wrong_step;
+use super::rules::{Finding, election};
 use crate::api::CheckReport;
-use crate::cluster::check::checkers::written_promises;
-use crate::cluster::check::observer::{believed, is_removed, voter_state};
-use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
-use crate::cluster::check::rules::moves::wrong_step;
-use crate::cluster::check::rules::{Finding, election};
-use crate::cluster::{Cluster, World};
+use crate::cluster::Cluster;
+use crate::cluster::world::World;
 use crate::storage::store::Store;
 
 impl Cluster {
@@ -18,9 +19,9 @@ impl Cluster {
         self.check_views(report);
         self.world.check_chain(report);
 
-        let Some(observer) = &self.checkers.observer else { return };
-        let values = &self.checkers.values;
-        let losses = self.world.nodes.keys().flat_map(|node| self.checkers.losses_of(&self.world, *node));
+        let Some(observer) = &self.observers.checkers.observer else { return };
+        let values = &self.observers.checkers.values;
+        let losses = self.world.nodes.keys().flat_map(|node| self.observers.checkers.losses_of(&self.world, *node));
         report.violations.extend(self.world.sentences(losses));
         report.checked.extend([
             ("watched", observer.memberships.beliefs),
@@ -46,7 +47,7 @@ impl Cluster {
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
             // Other nodes may remember an incarnation from a disk that was corrupted or removed since.
-            checker.on_disk(id, self.world.had_incarnations.get(&id).copied().unwrap_or_default());
+            checker.on_disk(id, self.observers.checkers.had_incarnations.get(&id).copied().unwrap_or_default());
         }
 
         // Views must be equal only after gossip has had time to spread the last change.
@@ -74,8 +75,8 @@ impl Cluster {
         });
         report.add("MEM-1 to MEM-4", checker.beliefs, self.world.sentences(findings));
 
-        let results = self.world.running().map(|(_, label, process)| {
-            let heard = process.damaged_heard;
+        let results = self.world.running().map(|(id, label, process)| {
+            let heard = self.observers.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
             (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))
         });

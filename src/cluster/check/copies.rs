@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ack_history::{AckHistory, AckedWrite};
+use super::rules::{asked, is_majority, needed, shortfall, shown};
 use crate::api::CheckReport;
-use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
-use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown};
-use crate::cluster::{Cluster, World};
+use crate::cluster::Cluster;
+use crate::cluster::world::World;
 use crate::node::Replica;
 use crate::ring::Ring;
 use crate::ring::topology::Stage;
@@ -24,8 +25,8 @@ struct CopyCensus<'a> {
 impl Cluster {
     pub(super) fn check_copies(&self, report: &mut CheckReport) {
         let world = &self.world;
-        let acks = &self.checkers.acks;
-        let failed_puts = &self.checkers.values.failed;
+        let acks = &self.observers.checkers.acks;
+        let failed_puts = &self.observers.checkers.values.failed;
         let unreadable = self.world.nodes.keys().copied().filter(|id| !self.world.is_readable(*id)).collect();
         let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
 
@@ -83,8 +84,8 @@ impl Cluster {
 
     /// Returns true if a repair has reached every node, and there was no write, hint, start, stop or ring change since.
     fn must_be_equal(&self) -> bool {
-        self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_put < since
+        self.observers.checkers.equal_since.is_some_and(|(since, epoch)| {
+            self.observers.checkers.last_put < since
                 && self.world.faults.last_disruption <= since
                 && epoch == self.world.topology.epoch()
         })

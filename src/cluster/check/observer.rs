@@ -6,7 +6,7 @@
 mod availability;
 mod durability;
 mod moves;
-mod values;
+pub(super) mod values;
 
 use std::collections::BTreeMap;
 
@@ -54,6 +54,7 @@ pub(in crate::cluster) struct Observer {
 }
 
 /// The state of a node before it gets a message whose effect is checked.
+#[derive(Debug)]
 pub(in crate::cluster) enum StateBefore {
     Election { term: u64, is_from_leader: bool, state: VoterState },
     DamagedGossip(GossipState),
@@ -68,7 +69,7 @@ impl Cluster {
     ///
     /// It changes nothing in the run, but it is slow: use it on small clusters.
     pub fn watch(&mut self, on: bool) {
-        self.checkers.observer = on.then(|| {
+        self.observers.checkers.observer = on.then(|| {
             let mut observer = Box::<Observer>::default();
             observer.moves.insert(self.world.topology.record());
             for &node in self.world.nodes.keys() {
@@ -81,17 +82,17 @@ impl Cluster {
             }
             observer
         });
-        self.checkers.on_faults_changed(&self.world);
+        self.observers.checkers.on_faults_changed(&self.world);
     }
 
     /// Returns the first violation that was found as it happened, with its time.
     pub fn first_violation(&self) -> Option<&(Time, String)> {
-        self.checkers.violations.0.first()
+        self.observers.checkers.violations.0.first()
     }
 
     /// Returns true if the observer is on.
     pub fn is_watched(&self) -> bool {
-        self.checkers.observer.is_some()
+        self.observers.checkers.observer.is_some()
     }
 }
 
@@ -169,8 +170,8 @@ impl Checkers {
     }
 
     /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
-    pub fn after_message(&mut self, world: &World, node: NodeId, before: Option<StateBefore>) {
-        let (Some(before), Some(observer)) = (before, &mut self.observer) else { return };
+    pub fn after_message(&mut self, world: &World, node: NodeId, before: StateBefore) {
+        let Some(observer) = &mut self.observer else { return };
         let Some(agent) = world.agent(node) else { return };
         match before {
             StateBefore::Election { term, is_from_leader, state } => {

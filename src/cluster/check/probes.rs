@@ -11,10 +11,11 @@ use std::collections::BTreeMap;
 use super::checkers::Checkers;
 use crate::cluster::Cluster;
 use crate::cluster::world::World;
+use crate::cluster::world::trap::{Trap, TrapEffect};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::ring::topology::Stage;
-use crate::types::{NodeId, Version, named_enum};
+use crate::types::{Key, NodeId, Version, named_enum};
 
 named_enum! {
     /// A situation that the simulation has to reach.
@@ -94,15 +95,15 @@ impl Cluster {
     /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
     /// are left out.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(observer) = &self.checkers.observer else { return BTreeMap::new() };
+        let Some(observer) = &self.observers.checkers.observer else { return BTreeMap::new() };
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
-            (Probe::ReadRepair, self.metrics.read_repairs),
+            (Probe::ReadRepair, self.observers.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
             (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),
-            (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
-            (Probe::StaleAtOne, self.checkers.values.stale),
+            (Probe::LostToSkew, self.observers.checkers.acks.lost_to_skew.count),
+            (Probe::StaleAtOne, self.observers.checkers.values.stale),
         ];
         counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
     }
@@ -141,5 +142,22 @@ impl Checkers {
     pub fn probe_failed_log(&mut self, refusal: &Refusal) {
         let probe = if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed };
         self.hit(probe, 1);
+    }
+
+    /// Counts a coordinator that is no replica of its key.
+    pub fn probe_coordinator(&mut self, world: &World, coordinator: NodeId, key: &Key) {
+        if self.observer.is_some() && !world.topology.is_replica(coordinator, key.token()) {
+            self.hit(Probe::ForeignCoordinator, 1);
+        }
+    }
+
+    /// Counts a trap that has sprung.
+    pub fn probe_trap(&mut self, trap: &Trap) {
+        let is_at_sync = trap.message == Trap::DISK_SYNC;
+        match trap.effect {
+            TrapEffect::Kill { .. } if is_at_sync => self.hit(Probe::CrashBeforeSync, 1),
+            TrapEffect::Lose if !is_at_sync => self.hit(Probe::ChosenMessageLost, 1),
+            _ => {}
+        }
     }
 }

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::api::CheckReport;
-use crate::cluster::{Cluster, World};
-use crate::ring::{Member, Ring, naive::NaiveRing};
+use crate::cluster::Cluster;
+use crate::cluster::world::World;
+use crate::ring::naive::NaiveRing;
+use crate::ring::{Member, Ring};
 use crate::types::{Token, TokenRange};
 
 impl Cluster {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
         let world = &self.world;
-        let cached = &mut self.checkers.checked_ring;
+        let cached = &mut self.observers.checkers.checked_ring;
         cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
         let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), world.check_ring()));
 

@@ -86,7 +86,7 @@ fn found(cluster: &mut Cluster) -> Vec<String> {
 fn detects_misplaced_copy() {
     let mut cluster = cluster();
     let (at, entry) = (stranger(&cluster), entry(&cluster, "value"));
-    cluster.checkers.acks.on_write(&key(), &entry);
+    cluster.observers.checkers.acks.on_write(&key(), &entry);
     store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
 }
@@ -134,7 +134,7 @@ fn detects_resurrected_key() {
     }
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a tombstone may go when nothing older is left");
     let entry = Entry { version: old, ..entry(&cluster, "value") };
-    cluster.checkers.acks.on_write(&key(), &entry);
+    cluster.observers.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
     store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "KV-7"]);
@@ -170,10 +170,10 @@ fn detects_inconsistent_counters() {
     cluster.world.network.arrived(true);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that was never sent");
     let mut cluster = self::cluster();
-    cluster.world.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
+    cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
-    cluster.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
+    cluster.observers.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
     assert_eq!(found(&mut cluster), ["STAT-1"], "an operation of one node and not of the cluster");
 }
 
@@ -302,7 +302,7 @@ fn detects_live_node_marked_dead() {
 #[test]
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
-    cluster.world.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
+    cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().damaged_heard += 1;
     assert_eq!(found(&mut cluster), ["MEM-5"]);
 }
 
@@ -344,16 +344,16 @@ fn detects_write_confirmed_only_by_old_ring() {
     let (mut cluster, key, old, _) = joining(Stage::Fencing);
     let entry = entry(&cluster, "value");
     let old: NodeList = old.into_iter().collect();
-    cluster.checkers.acks.on_write(&key, &entry);
+    cluster.observers.checkers.acks.on_write(&key, &entry);
     for node in old.as_slice() {
         store(&cluster, *node).put(store(&cluster, *node).epoch(), &key, &entry).unwrap();
     }
     let mut told = AckedWrite::new(&entry, old, old);
-    cluster.checkers.acks.acknowledged(&key, told.clone());
+    cluster.observers.checkers.acks.acknowledged(&key, told.clone());
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
     told.guarantee = Some((cluster.world.topology.epoch(), Level::Quorum));
     told.version.counter += 1;
-    cluster.checkers.acks.acknowledged(&key, told);
+    cluster.observers.checkers.acks.acknowledged(&key, told);
     assert!(found(&mut cluster).contains(&"MOVE-1".to_owned()));
 }
 
@@ -374,7 +374,7 @@ fn detects_early_drop_by_old_owner() {
 /// A write of `value` to one replica alone, which the account knows of but no client was told.
 fn write_behind(cluster: &mut Cluster, value: &str) -> Entry {
     let (entry, node) = (entry(cluster, value), owners(cluster)[0]);
-    cluster.checkers.acks.on_write(&key(), &entry);
+    cluster.observers.checkers.acks.on_write(&key(), &entry);
     store(cluster, node).absorb(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     entry
 }
@@ -397,7 +397,7 @@ fn detects_divergence_after_repair() {
 fn detects_stored_version_of_failed_put() {
     let mut cluster = cluster();
     let entry = write_behind(&mut cluster, "failed");
-    cluster.checkers.values.on_failed(NodeId(1), entry.version, &[]);
+    cluster.observers.checkers.values.on_failed(NodeId(1), entry.version, &[]);
     assert_eq!(found(&mut cluster), ["KV-6"]);
 }
 
@@ -412,7 +412,7 @@ fn detects_skew_loss_without_skew() {
     for label in &others {
         cluster.put(b"7", b"late", &via(label)).unwrap();
     }
-    assert!(cluster.checkers.acks.lost_to_skew.count > 0);
+    assert!(cluster.observers.checkers.acks.lost_to_skew.count > 0);
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
     cluster.world.faults.skew_range = (0, 0);
     assert_eq!(found(&mut cluster), ["KV-10"]);
@@ -426,7 +426,7 @@ fn detects_misdirected_and_miscounted_hints() {
     let now = cluster.world.now;
     cluster.world.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
     assert_eq!(found(&mut cluster), ["HINT-2"]);
-    cluster.metrics.hints_of_gone.created += 1;
+    cluster.observers.metrics.hints_of_gone.created += 1;
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);
 }
 

@@ -3,11 +3,12 @@
 //! An event is shown as a sentence. It begins with the node, goes on with the kind, which is one word, and ends with
 //! the details: `node3  suspect  node1 phi 8.1`.
 
+use super::digest::NO_OPERATION;
+use super::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
-use crate::cluster::record::digest::NO_OPERATION;
-use crate::cluster::record::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
-use crate::cluster::{Cluster, NodeId, OperationId};
-use crate::types::Time;
+use crate::cluster::Cluster;
+use crate::protocol::envelope::OperationId;
+use crate::types::{NodeId, Time};
 
 /// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
 const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
@@ -52,19 +53,19 @@ impl Cluster {
     /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
     pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
         let node = node.map(|label| self.world.find(label)).transpose()?;
-        Ok(self.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
+        Ok(self.observers.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
     }
 
     /// Runs until the trace has `count` new events, and returns them.
     ///
     /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
     pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
-        let before = self.trace.total();
+        let before = self.observers.trace.total();
         let until = self.world.now.plus(STEP_TIMEOUT);
-        while self.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
+        while self.observers.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
             self.step();
         }
-        self.events((self.trace.total() - before) as usize, None, None).unwrap_or_default()
+        self.events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
     }
 
     fn event_report(&self, event: &TraceEvent) -> EventReport {
@@ -108,7 +109,12 @@ impl Cluster {
             let was_never_asked = messages.iter().all(|message| message.to != **label);
             was_never_asked && coordinator.zip(self.world.find(label).ok()).is_some_and(is_dead)
         };
-        let hints = self.trace.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
+        let hints = self
+            .observers
+            .trace
+            .latest(usize::MAX, None, Some("hint"))
+            .into_iter()
+            .filter(|event| event.number == id.0);
         Ok(Explanation {
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
             hinted: self.world.labels_of(hints.flat_map(|event| &event.peer)),
@@ -124,7 +130,7 @@ impl Cluster {
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
     pub(crate) fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
-        let starts = self.trace.latest(usize::MAX, None, Some("start")).into_iter();
+        let starts = self.observers.trace.latest(usize::MAX, None, Some("start")).into_iter();
         let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
         let mut messages: Vec<_> = starts.flat_map(|event| self.messages_of(OperationId(event.number)).1).collect();
         messages.sort_by_key(|message| message.sent);
@@ -135,7 +141,9 @@ impl Cluster {
     fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
         let mut coordinator = None;
         let mut messages = Vec::new();
-        for event in self.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
+        for event in
+            self.observers.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0)
+        {
             let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
             let message = |from, to, end| TracedMessage {
                 sent: at,

@@ -14,7 +14,12 @@ use crate::cluster::Cluster;
 use crate::cluster::check::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::OpStatus;
+use crate::cluster::world::observation::{Observation, Sink};
+use crate::node::ClientOp;
+use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::hints::HintCounts;
+use crate::protocol::message::Reply;
+use crate::protocol::ring_change::{ChangeOutcome, TransferStats};
 use crate::types::{NodeId, Time, named_enum};
 
 named_enum! {
@@ -27,6 +32,16 @@ named_enum! {
     }
 }
 
+impl OperationKind {
+    pub(super) fn of(op: &ClientOp) -> OperationKind {
+        match op {
+            ClientOp::Put { value: Some(_), .. } => OperationKind::Put,
+            ClientOp::Put { value: None, .. } | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Get => OperationKind::Get,
+        }
+    }
+}
+
 /// Counts and latencies since the cluster was opened.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Metrics {
@@ -36,10 +51,10 @@ pub(in crate::cluster) struct Metrics {
     /// Replicas that read repair updated, before or after the answer.
     pub(in crate::cluster) read_repairs: u64,
     /// Answers that were dropped because they were meant for an earlier process of a node.
-    pub(in crate::cluster) late_answers: u64,
+    late_answers: u64,
     /// The hint counts of processes that have ended.
     pub(in crate::cluster) hints_of_gone: HintCounts,
-    pub(in crate::cluster) repairs: RepairCounts,
+    repairs: RepairCounts,
 }
 
 /// The counts and latencies of a group of operations.
@@ -51,7 +66,51 @@ pub(in crate::cluster) struct OpStats {
     latencies: Option<Histogram<u64>>,
 }
 
+impl Sink for Metrics {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn observe(&mut self, world: &World, observation: Observation) {
+        match observation {
+            Observation::Refused(op) => self.ended(None, OperationKind::of(op), OpStatus::Failed, Time(0)),
+            Observation::Answered { client, answer, .. } => {
+                let kind = OperationKind::of(&client.request.op);
+                self.ended(Some(client.coordinator), kind, OpStatus::of(answer), world.now.since(client.started));
+            }
+            Observation::Receiving { envelope, is_trusted: true, .. } => self.count_answer(world, envelope),
+            // The metrics cover the whole session, so the counts must outlive the process.
+            Observation::ProcessEnded { hints, .. } => self.hints_of_gone.add(hints),
+            Observation::ChangeEnded { kind, outcome: ChangeOutcome::Complete(moved), .. } if kind.is_repair() => {
+                self.count_repair(moved)
+            }
+            _ => {}
+        }
+    }
+}
+
 impl Metrics {
+    /// Counts a replica's answer if it is late, or if it confirms a read repair.
+    fn count_answer(&mut self, world: &World, envelope: &Envelope) {
+        let Body::Answer(reply) = &envelope.body else { return };
+        let Some(process) = world.process(envelope.to) else { return };
+        if process.is_late(envelope.request_id) {
+            self.late_answers += 1;
+        } else if let Ok(Reply::Stored { .. }) = reply
+            && let Some(task) = process.node.task_of(&envelope.request_id)
+        {
+            // A read sends a put only to repair a replica. A duplicate of the answer must not count again.
+            self.read_repairs += u64::from(task.write().is_none() && !task.has_confirmed(envelope.from));
+        }
+    }
+
+    fn count_repair(&mut self, moved: &TransferStats) {
+        let totals = &mut self.repairs;
+        totals.passes += 1;
+        totals.digests += moved.compared.digests;
+        totals.versions_streamed += moved.pairs.values().map(|pair| pair.keys).sum::<u64>();
+        totals.bytes_streamed += moved.pairs.values().map(|pair| pair.bytes).sum::<u64>();
+        totals.tombstones_collectable += moved.compared.tombstones;
+        totals.values_dropped += moved.compared.dropped;
+    }
+
     pub(in crate::cluster) fn ended(
         &mut self,
         coordinator: Option<NodeId>,
@@ -126,7 +185,7 @@ fn histogram() -> Histogram<u64> {
 impl Cluster {
     /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
     pub fn metrics(&self) -> MetricsReport {
-        let metrics = &self.metrics;
+        let metrics = &self.observers.metrics;
         let of_kind = |kind| metrics.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
         let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
         for ((node, kind), stats) in &metrics.stats {
@@ -144,10 +203,10 @@ impl Cluster {
             messages: self.world.network.counts(),
             late_answers: metrics.late_answers,
             read_repairs: metrics.read_repairs,
-            repairs: self.metrics.repairs,
+            repairs: self.observers.metrics.repairs,
             hints: self.hint_counts(),
-            lost_to_skew: losses(&self.checkers.acks.lost_to_skew),
-            lost_to_conflict: losses(&self.checkers.acks.lost_to_conflict),
+            lost_to_skew: losses(&self.observers.checkers.acks.lost_to_skew),
+            lost_to_conflict: losses(&self.observers.checkers.acks.lost_to_conflict),
             cache_hits: stores.iter().map(|store| store.hits).sum(),
             cache_misses: stores.iter().map(|store| store.misses).sum(),
         }
@@ -155,7 +214,7 @@ impl Cluster {
 
     /// Returns the hint counts of all processes, including those that have ended.
     pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
-        let mut counts = self.metrics.hints_of_gone.clone();
+        let mut counts = self.observers.metrics.hints_of_gone.clone();
         for (_, process) in self.world.processes() {
             counts.add(&process.node.hints().counts());
         }

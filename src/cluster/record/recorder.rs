@@ -12,20 +12,27 @@ mod traffic;
 
 use std::collections::VecDeque;
 
-use self::keys::TypedKeys;
+use self::keys::{PendingWrite, TypedKeys};
 use self::logs::LogRecorder;
 use self::state::StateRecorder;
 use self::tape::{GroupId, Sample, Tape};
-use super::trace::TraceEvent;
+use super::metrics::OperationKind;
 use crate::api::recording::{
     Activity, AsText, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, TimedEvent,
 };
 use crate::api::{Error, OpReport, WriteSummary};
 use crate::cluster::check::ack_history::AckHistory;
 use crate::cluster::world::World;
+use crate::cluster::world::clients::{OpStatus, PendingClient};
+use crate::cluster::world::event::SimEvent;
+use crate::cluster::world::observation::{Crash, LossCause, Observation};
 use crate::cluster::{Cluster, push_bounded};
-use crate::protocol::envelope::{Envelope, OperationId, RequestId};
-use crate::types::{Key, Level, NodeId, Value, Version, escape};
+use crate::node::{ClientOp, NodeEvent};
+use crate::protocol::agent::AgentEvent;
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use crate::protocol::hints::HintOutcome;
+use crate::protocol::membership::MembershipEvent;
+use crate::types::{Key, NodeId, Version, escape};
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Recorder {
@@ -38,11 +45,16 @@ pub(in crate::cluster) struct Recorder {
     marks: Vec<RecordedEvent>,
     /// Commands, answers and paragraphs, each with its position. The oldest are dropped.
     transcript: VecDeque<(u64, TimedEvent)>,
-    messages: u32,
+    /// The number of messages that were sent before the recording began.
+    earlier_messages: u64,
+    /// The request that a node is receiving, if it may change a key.
+    pending_write: Option<PendingWrite>,
+    /// The node whose agent is handling a message or a timer.
+    active_agent: Option<NodeId>,
     /// The number of operations of this command that still count as typed.
     typed_left: u32,
     /// True while a simulated client starts its operation.
-    pub is_client_turn: bool,
+    is_client_turn: bool,
     typed: TypedKeys,
     /// The numbers of writes lost to conflicts and to clock skew that were recorded.
     losses: [u64; 2],
@@ -52,7 +64,11 @@ pub(in crate::cluster) struct Recorder {
 impl Cluster {
     /// Starts to record.
     pub fn start_recording(&mut self) {
-        self.recorder = Some(Box::new(Recorder { is_state_stale: true, ..Recorder::default() }));
+        self.observers.recorder = Some(Box::new(Recorder {
+            is_state_stale: true,
+            earlier_messages: self.world.last_message,
+            ..Recorder::default()
+        }));
         self.record(Recorder::between_commands);
     }
 
@@ -60,7 +76,7 @@ impl Cluster {
     pub fn recording(&self, title: &str) -> Recording {
         let mut events = Vec::new();
         let mut only_counted = 0;
-        if let Some(Recorder { transcript, tape, typed, .. }) = self.recorder.as_deref() {
+        if let Some(Recorder { transcript, tape, typed, .. }) = self.observers.recorder.as_deref() {
             events.extend(transcript.iter().map(|(_, event)| event.clone()));
             events.extend(tape.events(self.world.now).chain(typed.events.iter().cloned()));
             only_counted = tape.only_counted();
@@ -76,7 +92,7 @@ impl Cluster {
 
     /// Returns the counts of everything since the recording began.
     pub fn activity(&self) -> Activity {
-        self.recorder.as_ref().map(|recorder| recorder.tape.totals()).unwrap_or_default()
+        self.observers.recorder.as_ref().map(|recorder| recorder.tape.totals()).unwrap_or_default()
     }
 
     /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
@@ -100,12 +116,16 @@ impl Cluster {
 
     /// Returns the position of the last entry of the transcript.
     pub fn transcript_position(&self) -> u64 {
-        self.recorder.as_ref().and_then(|recorder| recorder.transcript.back()).map_or(0, |(position, _)| *position)
+        self.observers
+            .recorder
+            .as_ref()
+            .and_then(|recorder| recorder.transcript.back())
+            .map_or(0, |(position, _)| *position)
     }
 
     /// Takes the transcript of the cluster that this one has replayed: the entries before position `end` and up to now.
     pub fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
-        let (Some(new), Some(old)) = (&mut self.recorder, &mut original.recorder) else { return };
+        let (Some(new), Some(old)) = (&mut self.observers.recorder, &mut original.observers.recorder) else { return };
         new.transcript = std::mem::take(&mut old.transcript);
         new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.world.now);
         // The replay may have fewer events than the original. No entry may sort after events that are still to come.
@@ -115,35 +135,116 @@ impl Cluster {
     }
 
     /// Calls `act` if the cluster is recording.
-    #[inline]
     pub(in crate::cluster) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &World) -> T) -> Option<T> {
-        // Campaigns do not record, and are some percent slower with this code inside their loop.
-        #[cold]
-        #[inline(never)]
-        fn out_of_line<T>(act: impl FnOnce() -> T) -> T {
-            act()
-        }
-        self.recorder.as_deref_mut().map(|recorder| out_of_line(|| act(recorder, &self.world)))
+        self.observers.recorder.as_deref_mut().map(|recorder| act(recorder, &self.world))
     }
 }
 
 impl Recorder {
+    // Campaigns do not record, and are some percent slower with this code inside their loop.
+    #[cold]
+    pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
+        match observation {
+            // The changes of a command are recorded before time moves on.
+            Observation::Stepping if self.is_state_stale => self.record_state(world, false),
+            Observation::Stepped => self.record_state(world, false),
+            Observation::Playing(SimEvent::ClientTurn) => self.is_client_turn = true,
+            Observation::Playing(&SimEvent::Timer { node, generation }) => {
+                self.active_agent = world.same_process(node, generation).and(Some(node));
+            }
+            Observation::Played => {
+                self.is_client_turn = false;
+                self.after_agent(world);
+            }
+
+            Observation::Sent { envelope, number } => self.on_send(world, envelope, number),
+            Observation::Lost { envelope, number, cause } => {
+                self.on_arrive(world, envelope, number, if cause == LossCause::Cut { "cut" } else { "dropped" });
+            }
+            Observation::Receiving { envelope, number, is_trusted, .. } => {
+                self.on_arrive(world, envelope, number, "delivered");
+                if is_trusted {
+                    self.pending_write = self.before_request(world, envelope);
+                    self.active_agent = matches!(envelope.body, Body::Agent(_)).then_some(envelope.to);
+                }
+            }
+            Observation::Received(node) => {
+                if let Some(write) = self.pending_write.take() {
+                    self.after_request(world, node, write);
+                }
+                self.after_agent(world);
+            }
+            Observation::Committed { result, .. } => self.on_disk_work(world, result.failure.is_some()),
+            Observation::Reported { node, event } => self.on_node_event(world, node, event),
+
+            Observation::Refused(_) => self.tape.count(world.now, Activity { failed: 1, ..Activity::default() }),
+            Observation::Requested { id, client } => self.on_start(world, id, client),
+            Observation::Answered { id, client, answer } => {
+                self.on_end(world, id, &client.request.key, answer);
+                self.on_losses(world, id, acks);
+            }
+
+            Observation::Created(member) => self.mark_node(world, member.id, "ring", "begins to join the ring"),
+            Observation::Leaving(node) => self.mark_node(world, node, "ring", "begins to leave the ring"),
+            Observation::Crashed { node, crash } => {
+                self.mark_node(
+                    world,
+                    node,
+                    "fault",
+                    if crash == Crash::PowerLoss { "loses power" } else { "is killed" },
+                );
+            }
+            Observation::Restarted { node, .. } => {
+                self.record_keys(world, node, "restart");
+                self.mark_node(world, node, "heal", "restarts");
+            }
+            Observation::HostRemoved(_)
+            | Observation::Damaged { .. }
+            | Observation::Partitioned(_)
+            | Observation::FaultChanged { .. }
+            | Observation::TrapSprung { .. }
+            | Observation::VotersAppointed
+            | Observation::TopologyChanged { .. }
+            | Observation::ChangeTakenOver { .. }
+            | Observation::ChangeEnded { .. } => self.is_state_stale = true,
+            _ => {}
+        }
+    }
+
+    fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
+        match event {
+            NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
+            NodeEvent::Hint { target, key, end, .. } => self.on_hint(world, node, *target, key, *end),
+            NodeEvent::RolledBack { .. } => self.is_state_stale = true,
+            NodeEvent::Agent(AgentEvent::Elected { term }) => {
+                self.mark_node(world, node, "election", &format!("is elected leader of term {term}"));
+            }
+            NodeEvent::Agent(AgentEvent::Membership(
+                MembershipEvent::Joined { .. } | MembershipEvent::Raised { .. },
+            )) => {}
+            NodeEvent::Agent(AgentEvent::Membership(_) | AgentEvent::Deposed { .. }) => {
+                self.state.views_limit.has_changed = true;
+            }
+            _ => {}
+        }
+    }
+
+    fn on_disk_work(&mut self, world: &World, has_failed: bool) {
+        self.is_state_stale |= has_failed;
+        self.logs.on_commit(world, &mut self.tape);
+        self.state.figures_limit.has_changed = true;
+    }
+
+    fn mark_node(&mut self, world: &World, node: NodeId, kind: &'static str, what: &str) {
+        self.is_state_stale = true;
+        self.marks.push(mark(kind, format!("{} {what}", world.label(node))));
+    }
+
     pub fn between_commands(&mut self, world: &World) {
         self.typed_left = TYPED_PER_COMMAND;
         self.logs.commits_left = COMMITS_PER_COMMAND;
         self.record_untyped_writes(world);
         self.record_state(world, true);
-    }
-
-    /// Records what a command has changed, before time moves on.
-    pub fn before_event(&mut self, world: &World) {
-        if self.is_state_stale {
-            self.record_state(world, false);
-        }
-    }
-
-    pub fn after_event(&mut self, world: &World) {
-        self.record_state(world, false);
     }
 
     fn record_state(&mut self, world: &World, is_forced: bool) {
@@ -157,60 +258,28 @@ impl Recorder {
         self.tape.keep(world.now, self.marks.drain(..));
     }
 
-    pub fn on_trace(&mut self, world: &World, event: &TraceEvent) {
-        let (kind, what) = match event.kind {
-            "commit" | "upkeep" => {
-                self.is_state_stale |= event.what == "failed";
-                self.logs.on_commit(world, &mut self.tape);
-                self.state.figures_limit.has_changed = true;
-                return;
-            }
-            "hint" => return self.on_hint(world, event),
-            "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
-                self.state.views_limit.has_changed = true;
-                return;
-            }
-            "fault" | "heal" | "stage" | "change" | "stop" => {
-                self.is_state_stale = true;
-                return;
-            }
-            "kill" if event.what.is_empty() => ("fault", "is killed"),
-            "kill" => ("fault", "loses power"),
-            "restart" => {
-                if let Some(node) = event.node {
-                    self.record_keys(world, node, "restart");
-                }
-                ("heal", "restarts")
-            }
-            "elect" => ("election", &*format!("is elected leader of term {}", event.number)),
-            "add" => ("ring", "begins to join the ring"),
-            "remove" => ("ring", "begins to leave the ring"),
-            _ => return,
-        };
-
-        self.is_state_stale = true;
-        let label = event.node.map(|node| world.label(node)).unwrap_or_default();
-        self.marks.push(mark(kind, format!("{label} {what}")));
-    }
-
-    fn on_hint(&mut self, world: &World, event: &TraceEvent) {
+    fn on_hint(&mut self, world: &World, node: NodeId, target: NodeId, key: &Key, end: Option<HintOutcome>) {
         self.state.figures_limit.has_changed = true;
-        let key = event.key.as_ref().filter(|key| self.follows(key));
-        let (Some(node), Some(target), Some(key)) = (event.node, event.peer, key) else { return };
+        if !self.follows(key) {
+            return;
+        }
 
         let node = world.shared_label(node);
         let target = world.shared_label(target);
+        let what = end.map_or("kept", HintOutcome::name);
         let group = GroupId::Single(self.tape.sequence);
         self.tape.offer(group, Sample::TypedKeys);
-        self.tape.push(group, world.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
+        self.tape.push(group, world.now, || RecordedEvent::Hint { node, target, key: text(key), what });
     }
 
-    /// Records that a message leaves, and returns its number.
-    pub fn on_send(&mut self, world: &World, envelope: &Envelope) -> u32 {
+    /// Returns the id of a message in the recording. Ids begin at 1, and wrap around.
+    fn message_id(&self, number: u64) -> u32 {
+        number.wrapping_sub(self.earlier_messages) as u32
+    }
+
+    fn on_send(&mut self, world: &World, envelope: &Envelope, number: u64) {
         self.tape.count(world.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
-        // The numbers wrap around to 1, since 0 is `UNRECORDED`.
-        self.messages = self.messages.checked_add(1).unwrap_or(1);
-        let id = self.messages;
+        let id = self.message_id(number);
         let op = operation_of(envelope);
         let group = op.map_or(GroupId::Message(id), GroupId::Operation);
 
@@ -226,7 +295,7 @@ impl Recorder {
             self.tape.offer(group, sample);
         }
         if !self.tape.has_room(group) {
-            return UNRECORDED;
+            return;
         }
 
         let from = world.shared_label(envelope.from);
@@ -235,31 +304,20 @@ impl Recorder {
         let key = envelope.key().map(text);
         let version = envelope.body.version().map(AsText);
         self.tape.push(group, world.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
-        id
     }
 
-    /// Records that the message with the number `id` has arrived or is lost.
-    pub fn on_arrive(&mut self, world: &World, envelope: &Envelope, id: u32, trace_kind: &str) {
-        if id == UNRECORDED {
-            return;
-        }
-        let fate = match trace_kind {
-            "drop" => "dropped",
-            "cut" => "cut",
-            _ => "delivered",
-        };
+    /// Records that a message has arrived or is lost, if its sending is recorded.
+    fn on_arrive(&mut self, world: &World, envelope: &Envelope, number: u64, fate: &'static str) {
+        let id = self.message_id(number);
         let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
-        self.tape.push(group, world.now, || RecordedEvent::Arrive { id, fate });
+        if self.tape.has_message(group, id) {
+            self.tape.push(group, world.now, || RecordedEvent::Arrive { id, fate });
+        }
     }
 
-    pub fn on_start(
-        &mut self,
-        world: &World,
-        OperationId(op): OperationId,
-        coordinator: NodeId,
-        (what, key, value): (&'static str, &Key, Option<&Value>),
-        level: Level,
-    ) {
+    fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
+        let request = &client.request;
+        let key = &request.key;
         let is_typed = !self.is_client_turn && self.typed_left > 0;
         let replicas = world.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
@@ -270,30 +328,19 @@ impl Recorder {
             self.logs.commits_left = 0;
         }
 
-        let node = world.shared_label(coordinator);
-        let needed = level.need(replicas.len());
+        let node = world.shared_label(client.coordinator);
+        let what = OperationKind::of(&request.op).name();
+        let needed = request.level.need(replicas.len());
         let replicas = replicas.iter().map(|node| world.shared_label(*node)).collect();
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
-        let value = value.map(ShortValue::text);
+        let value =
+            if let ClientOp::Put { value, .. } = &request.op { value.as_ref().map(ShortValue::text) } else { None };
         let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
     }
 
-    /// Counts an operation that no node took.
-    pub fn on_refused(&mut self, world: &World) {
-        self.tape.count(world.now, Activity { failed: 1, ..Activity::default() });
-    }
-
-    #[cold]
-    pub fn on_end(
-        &mut self,
-        world: &World,
-        OperationId(op): OperationId,
-        key: &Key,
-        outcome: &'static str,
-        answer: &Result<OpReport, Error>,
-    ) {
+    fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let (acks, version, value, missed) = match answer {
             Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
             Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
@@ -304,6 +351,7 @@ impl Recorder {
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
+        let outcome = OpStatus::of(answer).name();
         let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
         self.tape.push(GroupId::Operation(op), world.now, || end);
 
@@ -327,8 +375,7 @@ impl Recorder {
     }
 
     /// Records the writes that are lost by the acknowledgement of `op`.
-    #[cold]
-    pub fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
+    fn on_losses(&mut self, world: &World, OperationId(op): OperationId, acks: &AckHistory) {
         let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
         for ((losses, why), known) in kinds.into_iter().zip(known) {
@@ -404,8 +451,6 @@ fn operation_of(envelope: &Envelope) -> Option<u64> {
     if let RequestId::Task { operation, .. } = envelope.request_id { Some(operation.0) } else { None }
 }
 
-/// The number of a message that is not recorded.
-pub(in crate::cluster) const UNRECORDED: u32 = 0;
 /// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
 const TYPED_PER_COMMAND: u32 = 16;
 /// Enough for the typed operations of a command, on three replicas.

@@ -4,12 +4,13 @@
 //! hashes only if all their events were equal. An event holds virtual time, node ids, fixed words, keys and digests;
 //! never a path, a process id or anything else that depends on the machine.
 
+mod observe;
+
 use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::push_bounded;
-use crate::protocol::envelope::Envelope;
 use crate::types::{Key, NodeId, Time, Version};
 
 /// The trace of one run.
@@ -77,11 +78,6 @@ impl Trace {
         self.is_hash_only = true;
     }
 
-    /// Returns true after [`Trace::keep_only_hash`].
-    pub fn is_hash_only(&self) -> bool {
-        self.is_hash_only
-    }
-
     /// Hashes an event without building it: time, node, peer, number and digest; `kind` and `what`; the key.
     pub fn hash_fields(&mut self, numbers: [u64; 5], words: [&str; 2], key: Option<&Key>) {
         self.scratch.clear();
@@ -136,15 +132,6 @@ const ROUTINE_KINDS: [&str; 11] =
 pub const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.
 pub const KEPT_EVENTS: usize = 8_192;
-
-impl Envelope {
-    /// Adds the description of this message to a trace event. `peer` is the node at the other end.
-    pub(crate) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
-        let key = self.key().cloned();
-        let version = self.body.version();
-        TraceEvent { what: self.name(), peer: Some(peer), key, number: self.number(), version, ..event }
-    }
-}
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::World;
+use super::event::SimEvent;
 use crate::api::{Error, OperationCounts};
 use crate::node::ClientRequest;
 use crate::protocol::envelope::OperationId;
@@ -54,6 +56,24 @@ impl OpStatus {
                 OpStatus::Indeterminate
             }
             Err(_) => OpStatus::Failed,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            OpStatus::Ok => "ok",
+            OpStatus::Failed => "failed",
+            OpStatus::Indeterminate => "indeterminate",
+        }
+    }
+}
+
+impl World {
+    /// Schedules timeouts for the clients of a coordinator that has died or is paused.
+    pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
+        for (id, started) in self.clients.of(node) {
+            let deadline = started.plus(self.config.timeout);
+            self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
         }
     }
 }

@@ -4,26 +4,34 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::World;
+use super::observation::{Observation, Sink};
 use crate::api::RingReport;
 use crate::node::{self, MemberHealth};
-use crate::protocol::agent::{Agent, LeaderTask};
+use crate::protocol::agent::Agent;
 use crate::ring::Member;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
-use crate::types::{Key, NodeId, Version};
-
-/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ChangeKind {
-    Add,
-    Remove { is_forced: bool },
-    Clear(Version),
-    Repair,
-    Resume,
-    Task(LeaderTask),
-}
+use crate::types::{Key, NodeId};
 
 impl World {
+    /// Takes a topology that `node` has learned is committed.
+    pub(crate) fn commit_topology(&mut self, node: NodeId, topology: Arc<Topology>, sink: &mut impl Sink) {
+        // Several nodes report the same topology, some of them late. Only the first report changes anything.
+        if topology.epoch() <= self.topology.epoch() {
+            return;
+        }
+
+        let before = std::mem::replace(&mut self.topology, topology);
+        if before.record().voters != self.topology.record().voters {
+            // A voter that went may have been the leader.
+            self.faults.last_disruption = self.now;
+        }
+        if before.stage() != self.topology.stage() {
+            self.trigger_scheduled_kills(self.topology.stage());
+        }
+        sink.observe(self, Observation::TopologyChanged { node, before: &before });
+    }
+
     /// Returns true if the failure detector of `observer` considers `node` alive.
     pub(crate) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))

@@ -126,3 +126,8 @@ impl ClusterDir {
 fn uid_of_seed(seed: u64) -> u64 {
     RngStreams::new(seed).number("cluster")
 }
+
+/// Returns the note for a node that has left, but whose files could not be deleted.
+pub(crate) fn files_remain(label: &str, why: &StorageError) -> String {
+    format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
+}

@@ -12,8 +12,8 @@ use crate::types::{Key, NodeId, Time};
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would cost each an allocation")]
 pub(crate) enum SimEvent {
-    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` identifies it in the recording.
-    Arrive { envelope: Envelope, is_damaged: bool, number: u32 },
+    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same in a duplicate.
+    Arrive { envelope: Envelope, is_damaged: bool, number: u64 },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
     /// A node's wake-up time has come.

@@ -1,4 +1,4 @@
-//! Fault injection. A fault stays on while virtual time moves, until it is turned off or [healed](Cluster::heal).
+//! Fault injection. A fault stays on while virtual time moves, until it is turned off or healed.
 //!
 //! | fault | effect |
 //! |---|---|
@@ -23,12 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
 use super::event::SimEvent;
+use super::observation::{LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect};
 use crate::api::latency::Latency;
-use crate::api::{DiskFault, Error, Fault, FaultReport, HealReport, HealScope, KillStage};
-use crate::cluster::Cluster;
-use crate::cluster::check::probes::Probe;
-use crate::cluster::record::trace::TraceEvent;
+use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
 use crate::protocol::envelope::Envelope;
 use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
@@ -122,114 +120,117 @@ impl Faults {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
         self.paused.values().flat_map(|inbox| &inbox.events)
     }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        !self.partitions.is_empty()
+    }
+
+    /// Removes the scheduled kill of a node. If it had one, returns whether it is a power loss.
+    pub(crate) fn take_kill(&mut self, node: NodeId) -> Option<bool> {
+        self.kills.remove(&node).map(|(_, power_loss)| power_loss)
+    }
 }
 
-/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
-/// process and the node is down.
-impl Cluster {
-    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
-    ///
-    /// A node on no side can talk to all. Partitions add up. Returns E401 if a node is on two sides.
-    pub fn partition(&mut self, sides: &[Vec<String>], is_one_way: bool) -> Result<FaultReport, Error> {
+impl World {
+    /// Implements [`Cluster::partition`](crate::cluster::Cluster::partition).
+    pub(crate) fn partition(
+        &mut self,
+        sides: &[Vec<String>],
+        is_one_way: bool,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
         let mut partition = Partition { sides: Vec::new(), is_one_way };
         let mut named = BTreeSet::new();
         for side in sides {
-            let nodes = side.iter().map(|label| self.world.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
+            let nodes = side.iter().map(|label| self.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
             if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
-                return Err(Error::TwoSides { label: self.world.label(*twice) });
+                return Err(Error::TwoSides { label: self.label(*twice) });
             }
             partition.sides.push(nodes);
         }
 
-        let what = if is_one_way { "partition, one way: side" } else { "partition: side" };
-        for (side, number) in partition.sides.iter().zip(1..) {
-            for &node in side {
-                self.note(TraceEvent { what, number, ..self.world.event_at(node, "fault") });
-            }
-        }
+        let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
+        let fault = self.partition_fault(&partition);
 
-        let bystanders = self.world.labels_of(self.world.nodes.keys().filter(|node| !named.contains(node)));
-        let fault = self.world.partition_fault(&partition);
-
-        if !self.world.faults.partitions.contains(&partition) {
-            self.world.faults.partitions.push(partition);
+        if !self.faults.partitions.contains(&partition) {
+            self.faults.partitions.push(partition.clone());
         }
-        self.world.faults.changed = self.world.now;
-        self.world.network.cuts = self.world.faults.partitions.iter().flat_map(Partition::cuts).collect();
-        self.checkers.on_faults_changed(&self.world);
+        self.faults.changed = self.now;
+        self.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
+        sink.observe(self, Observation::Partitioned(&partition));
 
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
-    /// Loses `percent` of all messages; 0 ends the fault.
-    pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
-        self.world.faults.drop_percent = percent;
-        self.world.network.drop.probability = percent / 100.0;
-        self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0);
+    /// Implements [`Cluster::drop_messages`](crate::cluster::Cluster::drop_messages).
+    pub(crate) fn drop_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
+        self.faults.drop_percent = percent;
+        self.network.drop.probability = percent / 100.0;
+        self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0, sink);
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
-    /// Delivers `percent` of all messages twice; 0 ends the fault.
-    pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
-        self.world.faults.duplicate_percent = percent;
-        self.world.network.duplicate.probability = percent / 100.0;
-        self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0);
+    /// Implements [`Cluster::duplicate_messages`](crate::cluster::Cluster::duplicate_messages).
+    pub(crate) fn duplicate_messages(&mut self, percent: f64, sink: &mut impl Sink) -> FaultReport {
+        self.faults.duplicate_percent = percent;
+        self.network.duplicate.probability = percent / 100.0;
+        self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0, sink);
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
-    /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
-    pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.world.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
-        self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
+    /// Implements [`Cluster::corrupt_gossip`](crate::cluster::Cluster::corrupt_gossip).
+    pub(crate) fn corrupt_gossip(&mut self, percent: f64, sink: &mut impl Sink) {
+        self.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
+        self.note_fault(None, "corrupt", millionths(percent), percent > 0.0, sink);
     }
 
-    /// Replaces the latency of messages.
-    pub fn set_latency(&mut self, latency: Latency) -> FaultReport {
-        self.override_latency(Some(latency.clone()));
+    /// Implements [`Cluster::set_latency`](crate::cluster::Cluster::set_latency).
+    pub(crate) fn set_latency(&mut self, latency: Latency, sink: &mut impl Sink) -> FaultReport {
+        self.override_latency(Some(latency.clone()), sink);
         self.fault_report(Fault::Latency(latency), true)
     }
 
-    fn override_latency(&mut self, latency: Option<Latency>) {
-        self.world.network.set_latency(latency.clone());
-        self.world.faults.latency = latency;
-        self.note_fault(None, "latency", 0, self.world.faults.latency.is_some());
+    fn override_latency(&mut self, latency: Option<Latency>, sink: &mut impl Sink) {
+        self.network.set_latency(latency.clone());
+        self.faults.latency = latency;
+        self.note_fault(None, "latency", 0, self.faults.latency.is_some(), sink);
     }
 
-    /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
-    pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
+    /// Implements [`Cluster::slow`](crate::cluster::Cluster::slow).
+    pub(crate) fn slow(&mut self, label: &str, factor: f64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
         let is_on = factor != 1.0;
         // The fault outlives the process, so it can be ended while the node is down.
-        let id = if is_on { self.world.find_running(label) } else { self.world.find(label) }?;
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
 
-        set_or_remove(&mut self.world.faults.slow, id, is_on.then_some(factor));
-        self.world.network.set_slow(id, factor);
-        self.note_fault(Some(id), "slow", millionths(factor), is_on);
+        set_or_remove(&mut self.faults.slow, id, is_on.then_some(factor));
+        self.network.set_slow(id, factor);
+        self.note_fault(Some(id), "slow", millionths(factor), is_on, sink);
         Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
     }
 
-    /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
-    pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
+    /// Implements [`Cluster::skew`](crate::cluster::Cluster::skew).
+    pub(crate) fn skew(&mut self, label: &str, us: i64, sink: &mut impl Sink) -> Result<FaultReport, Error> {
         let is_on = us != 0;
-        let id = if is_on { self.world.find_running(label) } else { self.world.find(label) }?;
-        self.set_clock(id, us);
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        self.set_clock(id, us, sink);
         Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
     }
 
-    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
-    pub fn skew_all(&mut self, us: i64) {
-        for id in self.world.ids_where(|_, _| true) {
-            self.set_clock(id, us);
+    /// Implements [`Cluster::skew_all`](crate::cluster::Cluster::skew_all).
+    pub(crate) fn skew_all(&mut self, us: i64, sink: &mut impl Sink) {
+        for id in self.ids_where(|_, _| true) {
+            self.set_clock(id, us, sink);
         }
     }
 
-    fn set_clock(&mut self, id: NodeId, us: i64) {
+    fn set_clock(&mut self, id: NodeId, us: i64, sink: &mut impl Sink) {
         let is_on = us != 0;
-        let faults = &mut self.world.faults;
-        if us < faults.skew(id) {
-            faults.clock_set_back = self.world.now;
-            self.checkers.values.on_clock_set_back(id);
+        if us < self.faults.skew(id) {
+            self.faults.clock_set_back = self.now;
+            sink.observe(self, Observation::ClockSetBack(id));
         }
 
+        let faults = &mut self.faults;
         set_or_remove(&mut faults.skew, id, is_on.then_some(us));
         let (lowest, highest) = faults.skew_range;
         faults.skew_range = (lowest.min(us), highest.max(us));
@@ -239,14 +240,19 @@ impl Cluster {
             0 => "clock",
             1.. => "clock ahead",
         };
-        self.note_fault(Some(id), what, us.unsigned_abs(), is_on);
+        self.note_fault(Some(id), what, us.unsigned_abs(), is_on, sink);
     }
 
-    /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
-    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
-        let id = self.world.find(label)?;
+    /// Implements [`Cluster::set_disk`](crate::cluster::Cluster::set_disk).
+    pub(crate) fn set_disk(
+        &mut self,
+        label: &str,
+        fault: Option<DiskFault>,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
+        let id = self.find(label)?;
         let is_on = fault.is_some();
-        set_or_remove(&mut self.world.faults.disks, id, fault);
+        set_or_remove(&mut self.faults.disks, id, fault);
         self.apply_disk_fault(id);
 
         let what = match fault {
@@ -255,7 +261,7 @@ impl Cluster {
             Some(DiskFault::Failing) => "disk failing",
             None => "disk",
         };
-        self.note_fault(Some(id), what, 0, is_on);
+        self.note_fault(Some(id), what, 0, is_on, sink);
 
         let mut notes = Vec::new();
         if !is_on && let Some(note) = self.stopped_log_note(id) {
@@ -266,9 +272,9 @@ impl Cluster {
 
     /// Passes a node's disk fault to its disk wrapper.
     pub(crate) fn apply_disk_fault(&mut self, id: NodeId) {
-        let disk = self.world.dir.disk_of(&self.world.label(id));
+        let disk = self.dir.disk_of(&self.label(id));
         disk.clear_faults();
-        match self.world.faults.disks.get(&id) {
+        match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
             Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),
             // A slow disk fails nothing. `schedule_commit` makes its commits take longer.
@@ -276,40 +282,38 @@ impl Cluster {
         }
     }
 
-    /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
-    pub fn pause(&mut self, label: &str) -> Result<FaultReport, Error> {
-        let id = self.world.find_running(label)?;
-        if self.world.faults.is_paused(id) {
+    /// Implements [`Cluster::pause`](crate::cluster::Cluster::pause).
+    pub(crate) fn pause(&mut self, label: &str, sink: &mut impl Sink) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        if self.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
 
-        self.world.faults.paused.insert(id, PausedInbox::default());
-        self.note_fault(Some(id), "pause", 0, true);
+        self.faults.paused.insert(id, PausedInbox::default());
+        self.note_fault(Some(id), "pause", 0, true, sink);
         self.orphan_clients_of(id);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
     }
 
-    /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
-    pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
-        let id = self.world.find_running(label)?;
-        let inbox = self.world.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
+    /// Ends the pause of a node. Also returns the events that have waited for it, which the caller must play at once.
+    pub(crate) fn resume(&mut self, label: &str, sink: &mut impl Sink) -> Result<(FaultReport, Vec<SimEvent>), Error> {
+        let id = self.find_running(label)?;
+        let inbox = self.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
         let waited = inbox.messages as u64;
-        self.note_fault(Some(id), "pause", waited, false);
+        self.note_fault(Some(id), "pause", waited, false, sink);
 
-        for event in inbox.events {
-            self.play(event);
-        }
-        Ok(FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) })
+        let report = FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) };
+        Ok((report, inbox.events))
     }
 
     /// Queues an event for its paused process.
-    pub(crate) fn defer(&mut self, event: SimEvent) {
-        let Some(inbox) = event.node().and_then(|node| self.world.faults.paused.get_mut(&node)) else { return };
+    pub(crate) fn defer(&mut self, event: SimEvent, sink: &mut impl Sink) {
+        let Some(inbox) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else { return };
 
         // Only network messages can be lost. The node would never get a lost timer or commit again.
         if event.is_in_flight() {
             if inbox.messages >= MAX_WAITING {
-                self.discard(event);
+                self.discard(event, sink);
                 return;
             }
             inbox.messages += 1;
@@ -318,102 +322,94 @@ impl Cluster {
     }
 
     /// Ends the pause of a process that has died. The waiting events are lost.
-    pub(crate) fn discard_deferred(&mut self, id: NodeId) {
-        let inbox = self.world.faults.paused.remove(&id).unwrap_or_default();
+    pub(crate) fn discard_deferred(&mut self, id: NodeId, sink: &mut impl Sink) {
+        let inbox = self.faults.paused.remove(&id).unwrap_or_default();
         for event in inbox.events {
-            self.discard(event);
+            self.discard(event, sink);
         }
     }
 
-    fn discard(&mut self, event: SimEvent) {
+    fn discard(&mut self, event: SimEvent, sink: &mut impl Sink) {
         if let SimEvent::Arrive { envelope, number, .. } = event
             && envelope.travels()
         {
-            self.world.network.arrived(false);
-            self.record(|recorder, world| recorder.on_arrive(world, &envelope, number, "drop"));
-            self.note(envelope.describe(self.world.event_at(envelope.to, "drop"), envelope.from));
+            self.lose_message(&envelope, number, LossCause::Unread, sink);
         }
     }
 
-    /// Kills a node once, when a ring change reaches a stage. [`Cluster::heal`] cancels it.
-    ///
-    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
-    pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
-        let id = self.world.find_running(label)?;
-        self.world.faults.kills.insert(id, (at, power_loss));
-        self.note_fault(Some(id), at.description(), 0, true);
+    /// Implements [`Cluster::kill_at`](crate::cluster::Cluster::kill_at).
+    pub(crate) fn kill_at(
+        &mut self,
+        label: &str,
+        at: KillStage,
+        power_loss: bool,
+        sink: &mut impl Sink,
+    ) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        self.faults.kills.insert(id, (at, power_loss));
+        self.note_fault(Some(id), at.description(), 0, true, sink);
         Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
     }
 
     pub(crate) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
         // The kill is an event of its own, because the outputs of a node are being handled right now.
-        for (&node, (at, _)) in &self.world.faults.kills {
+        for (&node, (at, _)) in &self.faults.kills {
             if at.stage() == stage {
-                self.world.queue.schedule(self.world.now, SimEvent::ScheduledKill { node });
+                self.queue.schedule(self.now, SimEvent::ScheduledKill { node });
             }
         }
     }
 
-    pub(crate) fn on_scheduled_kill(&mut self, node: NodeId) {
-        if let Some((_, power_loss)) = self.world.faults.kills.remove(&node) {
-            self.crash(node, power_loss);
-        }
-    }
-
-    /// Kills a node or cuts its power. Returns false if it was down already, or if its files could not be cut.
-    fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
-        let label = self.world.label(node);
-        if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
-    }
-
-    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
-    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
-        let node = self.world.find(&trap.node)?;
-        self.world.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
-        self.world.faults.traps.push((node, trap));
+    /// Implements [`Cluster::set_trap`](crate::cluster::Cluster::set_trap).
+    pub(crate) fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        let node = self.find(&trap.node)?;
+        self.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
+        self.faults.traps.push((node, trap));
         Ok(())
     }
 
     /// Shows a message to the traps, and springs the first one that waits for it. Returns the message's new delay, or
     /// `None` if it is lost.
-    pub(crate) fn spring_trap(&mut self, envelope: &Envelope, delay: Time, number: u32) -> Option<Time> {
-        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name()) else {
+    pub(crate) fn spring_trap(
+        &mut self,
+        envelope: &Envelope,
+        delay: Time,
+        number: u64,
+        sink: &mut impl Sink,
+    ) -> Option<Time> {
+        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name(), sink) else {
             return Some(delay);
         };
 
         match trap.effect {
-            TrapEffect::Lose => {
-                self.checkers.hit(Probe::ChosenMessageLost, 1);
-                None
-            }
+            TrapEffect::Lose => None,
             TrapEffect::Delay(more) => Some(delay.plus(more)),
             TrapEffect::Repeat(more) => {
-                self.world.network.count_duplicate();
+                self.network.count_duplicate();
                 let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
-                self.world.queue.schedule(self.world.now.plus(delay).plus(more), duplicate);
+                self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
                 Some(delay)
             }
             TrapEffect::Kill { power_loss, down_for } => {
                 // A sender dies at once. A receiver dies one microsecond after the arrival, so it gets the message.
                 let wait = if node == envelope.to { delay.plus(Time(1)) } else { Time(0) };
-                self.world.queue.schedule(self.world.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
+                self.queue.schedule(self.now.plus(wait), SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
     }
 
     /// Shows the traps a sync of `node` that would be done at `ends`.
-    pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time) {
-        let sprung = self.take_trap(&[node], Trap::DISK_SYNC);
+    pub(crate) fn spring_sync_trap(&mut self, node: NodeId, ends: Time, sink: &mut impl Sink) {
+        let sprung = self.take_trap(&[node], Trap::DISK_SYNC, sink);
         if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
-            self.checkers.hit(Probe::CrashBeforeSync, 1);
-            self.world.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
+            self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
         }
     }
 
     /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
-    fn take_trap(&mut self, nodes: &[NodeId], name: &str) -> Option<(NodeId, Trap)> {
-        let traps = &mut self.world.faults.traps;
+    fn take_trap(&mut self, nodes: &[NodeId], name: &str, sink: &mut impl Sink) -> Option<(NodeId, Trap)> {
+        let traps = &mut self.faults.traps;
         let mut sprung = None;
         for (index, (node, trap)) in traps.iter_mut().enumerate() {
             if nodes.contains(node) && trap.message == name {
@@ -427,112 +423,76 @@ impl Cluster {
         }
 
         let (node, trap) = traps.remove(sprung?);
-        self.note_fault(Some(node), "trap", 0, true);
+        self.faults.changed = self.now;
+        sink.observe(self, Observation::TrapSprung { node, trap: &trap });
         Some((node, trap))
-    }
-
-    pub(crate) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
-        if self.crash(node, power_loss) {
-            self.checkers.hit(Probe::CrashAtMessage, 1);
-            self.world.queue.schedule(self.world.now.plus(down_for), SimEvent::Reboot { node });
-        }
     }
 
     /// Returns true if a sprung trap has yet to kill or restart its node.
     pub(crate) fn is_trap_pending(&self) -> bool {
-        self.world.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
+        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 
-    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.
-    pub(crate) fn end_campaign_faults(&mut self) {
-        self.world.faults.traps.clear();
-        self.world.config.rare_branches = false;
-        for node in self.world.nodes.running_mut() {
+    /// Implements [`Cluster::end_campaign_faults`](crate::cluster::Cluster::end_campaign_faults).
+    pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
+        self.faults.traps.clear();
+        self.config.rare_branches = false;
+        for node in self.nodes.running_mut() {
             node.set_rare_branches(false);
         }
-        self.corrupt_gossip(0.0);
+        self.corrupt_gossip(0.0, sink);
     }
 
-    /// Ends the faults of `scope`, and reports them.
-    pub fn heal(&mut self, scope: HealScope) -> HealReport {
-        let ended: Vec<Fault> = self.world.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
-
-        // Paused nodes resume last, so that they find the cluster healthy.
-        let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
-        for fault in others.into_iter().chain(paused) {
-            self.end(fault);
-        }
-
-        // During a partition each side keeps its own version, so no write is lost yet.
-        let is_whole = self.world.faults.partitions.is_empty();
-        let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
-
-        // Healing restarts no node, so the operator is told which ones still need a restart.
-        let mut notes = Vec::new();
-        if matches!(scope, HealScope::Disk | HealScope::All) {
-            notes.extend(self.world.nodes.keys().filter_map(|id| self.stopped_log_note(*id)));
-        }
-        if scope == HealScope::All {
-            for label in self.world.down_nodes() {
-                notes.push(format!("{label} is down: restart {label} brings it back"));
-            }
-        }
-
-        HealReport { ended, lost: self.world.lost_writes(lost.iter()), notes }
-    }
-
-    fn end(&mut self, fault: &Fault) {
+    /// Ends one of [`World::faults`]. A pause is left to [`World::resume`].
+    pub(crate) fn end_fault(&mut self, fault: &Fault, sink: &mut impl Sink) {
         match fault {
             Fault::Partition { .. } => {
-                self.world.faults.partitions.clear();
-                self.world.network.cuts.clear();
-                self.note_fault(None, "partition", 0, false);
+                self.faults.partitions.clear();
+                self.network.cuts.clear();
+                self.note_fault(None, "partition", 0, false, sink);
             }
-            Fault::Drop { .. } => drop(self.drop_messages(0.0)),
-            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0)),
-            Fault::Latency(_) => self.override_latency(None),
+            Fault::Drop { .. } => drop(self.drop_messages(0.0, sink)),
+            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0, sink)),
+            Fault::Latency(_) => self.override_latency(None, sink),
             // These calls cannot fail: the faults of their nodes were just listed.
-            Fault::Slow { node, .. } => drop(self.slow(node, 1.0)),
-            Fault::Skew { node, .. } => drop(self.skew(node, 0)),
-            Fault::Disk { node, .. } => drop(self.set_disk(node, None)),
-            Fault::Pause { node } => drop(self.resume(node)),
+            Fault::Slow { node, .. } => drop(self.slow(node, 1.0, sink)),
+            Fault::Skew { node, .. } => drop(self.skew(node, 0, sink)),
+            Fault::Disk { node, .. } => drop(self.set_disk(node, None, sink)),
+            Fault::Pause { .. } => {}
             Fault::ScheduledKill { node, at, .. } => {
-                let Ok(id) = self.world.find(node) else { return };
-                self.world.faults.kills.remove(&id);
-                self.note_fault(Some(id), at.description(), 0, false);
+                let Ok(id) = self.find(node) else { return };
+                self.faults.kills.remove(&id);
+                self.note_fault(Some(id), at.description(), 0, false, sink);
             }
         }
     }
 
     /// Drops the faults of a node that has left the cluster.
-    pub(crate) fn forget_faults_of(&mut self, id: NodeId) {
-        self.discard_deferred(id);
-        self.world.faults.slow.remove(&id);
-        self.world.faults.skew.remove(&id);
-        self.world.faults.disks.remove(&id);
-        self.world.faults.kills.remove(&id);
-        self.world.faults.traps.retain(|(node, _)| *node != id);
-        self.world.network.set_slow(id, 1.0);
+    pub(crate) fn forget_faults_of(&mut self, id: NodeId, sink: &mut impl Sink) {
+        self.discard_deferred(id, sink);
+        self.faults.slow.remove(&id);
+        self.faults.skew.remove(&id);
+        self.faults.disks.remove(&id);
+        self.faults.kills.remove(&id);
+        self.faults.traps.retain(|(node, _)| *node != id);
+        self.network.set_slow(id, 1.0);
     }
 
-    fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
-        self.world.faults.changed = self.world.now;
-        self.checkers.on_faults_changed(&self.world);
-        self.note(TraceEvent { node, what, number, ..self.world.event(if is_on { "fault" } else { "heal" }) });
+    fn note_fault(&mut self, node: Option<NodeId>, name: &'static str, amount: u64, is_on: bool, sink: &mut impl Sink) {
+        self.faults.changed = self.now;
+        sink.observe(self, Observation::FaultChanged { node, name, amount, is_on });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
-        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.world.now }
+        FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.now }
     }
 
-    fn stopped_log_note(&self, id: NodeId) -> Option<String> {
-        self.world.log_error(id)?;
-        let label = self.world.label(id);
+    pub(crate) fn stopped_log_note(&self, id: NodeId) -> Option<String> {
+        self.log_error(id)?;
+        let label = self.label(id);
         Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
     }
-}
 
-impl World {
     /// Returns the faults that are on: first those of the network, then those of each node.
     pub fn faults(&self) -> Vec<Fault> {
         let on = &self.faults;

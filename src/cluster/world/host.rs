@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::cluster::OperationId;
-use crate::cluster::check::ack_history::WriteStart;
-use crate::cluster::world::queue::EventId;
+use super::queue::EventId;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
+use crate::protocol::envelope::RequestId;
 use crate::ring::topology::Topology;
 use crate::storage::StorageError;
-use crate::types::{Epoch, Key, NodeId, Time, Version};
+use crate::types::{Epoch, NodeId, Time};
 
 /// A simulated machine. It outlives the processes that run on it.
 #[derive(Debug, Default)]
@@ -19,8 +18,6 @@ pub(crate) struct Host {
     pub(crate) process: Option<HostProcess>,
     /// Counts the processes started here. A process ignores the events of earlier generations.
     pub(crate) generation: u64,
-    /// The topology and the host's versions at the moment of a power loss. Kept until the next start.
-    pub(crate) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
     /// The last backup of its files, and the epoch of its topology then.
     pub(crate) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
     /// The topology in which an operator last appointed voters. Each new process of the node must adopt it.
@@ -44,12 +41,6 @@ pub(crate) struct HostProcess {
     pub(crate) timer: Option<EventId>,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
-    /// The state of the ack history at the start of each write that the node coordinates.
-    pub(crate) write_starts: BTreeMap<OperationId, WriteStart>,
-    /// The reads of values that it has served. STAT-1 compares this with the store's own count.
-    pub(crate) values_read: u64,
-    /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.
-    pub(crate) damaged_heard: u64,
     pub(crate) started: Time,
 }
 
@@ -57,15 +48,7 @@ impl Host {
     pub(crate) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
         let is_serving = is_in_own_topology(&node);
-        self.process = Some(HostProcess {
-            node,
-            timer: None,
-            is_serving,
-            write_starts: BTreeMap::new(),
-            values_read: 0,
-            damaged_heard: 0,
-            started,
-        });
+        self.process = Some(HostProcess { node, timer: None, is_serving, started });
     }
 
     /// Returns true if it is up and has lost data that is not restored yet.
@@ -91,6 +74,11 @@ impl HostProcess {
 
     pub(crate) fn agent(&self) -> &Agent {
         self.node.agent()
+    }
+
+    /// Returns true if the answer to `request` is meant for an earlier process of this node.
+    pub(crate) fn is_late(&self, request: RequestId) -> bool {
+        request.run().is_some_and(|run| run != self.node.run())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{PlanOp, PlanRequest, value_of};
 use crate::api::{Error, OpReport, ReadReport, RequestOptions};
-use crate::cluster::check::rules::history::{self, HistoryAction, Observation};
+use crate::cluster::check::rules::history::{self, HistoryAction, HistoryEntry};
 use crate::cluster::{Cluster, OperationId};
 use crate::types::{Time, Value};
 
@@ -14,7 +14,7 @@ pub(super) struct PlanClients {
     /// The requests without an answer, each with its start.
     pub open: BTreeMap<OperationId, (PlanRequest, Time)>,
     /// The operations on the keys that are [checked for linearizability](PlanRequest::is_in_history).
-    history: Vec<Observation<String>>,
+    history: Vec<HistoryEntry<String>>,
     /// Every key of a request.
     pub keys: BTreeSet<String>,
     /// True once a fault has ended the promise of KV-5: later reads are not checked.
@@ -72,7 +72,7 @@ impl PlanClients {
                 }
                 _ => continue,
             };
-            self.history.push(Observation { key: request.key, start: start.0, finish, action });
+            self.history.push(HistoryEntry { key: request.key, start: start.0, finish, action });
         }
 
         // The oldest request is the first to be overdue.
@@ -83,14 +83,14 @@ impl PlanClients {
 
     /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
     pub fn check_history(&self) -> Option<(Time, String)> {
-        let mut all: Vec<Observation<String>> = self.history.clone();
+        let mut all: Vec<HistoryEntry<String>> = self.history.clone();
         // A write without an answer may have been read.
         for (request, start) in self.open.values() {
             if request.is_in_history()
                 && let PlanOp::Put(value, _) = request.op
             {
                 let action = HistoryAction::Write(value);
-                all.push(Observation { key: request.key.clone(), start: start.0, finish: None, action });
+                all.push(HistoryEntry { key: request.key.clone(), start: start.0, finish: None, action });
             }
         }
         if history::check(&all).is_empty() {

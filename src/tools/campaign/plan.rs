@@ -196,7 +196,7 @@ impl NemesisOp {
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
             // With an older topology the node would act on that until it meets a witness, which no contract covers.
-            NemesisOp::Damage { node, damage: DiskCorruption::Backup } if !cluster.has_current_backup(node) => {
+            NemesisOp::Damage { node, damage: DiskCorruption::Backup } if !cluster.world().has_current_backup(node) => {
                 cluster.kill(node)?
             }
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,

@@ -12,8 +12,10 @@ use std::collections::BTreeMap;
 
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Fault};
+use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::probes::Probe;
 use crate::cluster::check::rules::{Finding, asked, shown};
-use crate::cluster::{Checkers, Probe, World};
+use crate::cluster::world::World;
 use crate::node::ClientAnswer;
 use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
 use crate::types::{Epoch, NodeId, Replicas, Time};

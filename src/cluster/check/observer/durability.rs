@@ -11,8 +11,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::availability::Impairment;
+use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::probes::Probe;
 use crate::cluster::check::rules::{Finding, shown};
-use crate::cluster::{Checkers, Probe, World};
+use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::storage::log::SyncPolicy;

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{Observer, values::claim};
+use super::Observer;
+use super::values::claim;
 use crate::cluster::check::ack_history::AckHistory;
+use crate::cluster::check::checkers::Checkers;
 use crate::cluster::check::rules::{Finding, QuorumClaim};
-use crate::cluster::{Checkers, World};
+use crate::cluster::world::World;
 use crate::node::{ClientAnswer, Replica};
 use crate::protocol::message::Request;
 use crate::ring::topology::{Stage, Topology};
@@ -173,9 +175,9 @@ impl Observer {
 impl AckHistory {
     /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
     pub(super) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
-        let damaged = world.nodes.get(&node).filter(|host| host.was_disk_damaged);
-        let held = damaged.and_then(|host| host.held_at_power_loss.as_ref()?.1.get(key).copied());
-        held >= Some(version) || self.has_lost(node, key, version)
+        let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
+        let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
+        (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
     }
 }
 

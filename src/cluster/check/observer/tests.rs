@@ -37,12 +37,12 @@ fn cluster() -> Cluster {
 
 /// The invariants that the observer, and nobody else, has found violated.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    cluster.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
+    cluster.observers.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
 }
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
-    cluster.checkers.on_send(
+    cluster.observers.checkers.on_send(
         &cluster.world,
         &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
     );
@@ -50,14 +50,14 @@ fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
 
 /// Has the observer check a view of node A.
 fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
-    let findings = cluster.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.world, A, view);
-    cluster.checkers.violations.report(&cluster.world, findings);
+    let findings = cluster.observers.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.world, A, view);
+    cluster.observers.checkers.violations.report(&cluster.world, findings);
 }
 
 #[test]
 fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
-    let watch = cluster.checkers.observer.as_ref().unwrap();
+    let watch = cluster.observers.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
     assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.world.electing().is_empty());
 }
@@ -86,7 +86,7 @@ fn detects_double_and_minority_leaders() {
         sent(&mut cluster, leader, ElectionMessage::Heartbeat { term: 99, committed: None });
     }
     assert_eq!(caught(&cluster), ["ELECT-1"]);
-    cluster.checkers.on_elected(&cluster.world, A, 100);
+    cluster.observers.checkers.on_elected(&cluster.world, A, 100);
     assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1"]);
 }
 
@@ -94,13 +94,13 @@ fn detects_double_and_minority_leaders() {
 fn detects_state_change_by_stale_message() {
     let mut cluster = cluster();
     let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
-    let before = cluster.checkers.before_message(&cluster.world, B, &AgentMessage::Election(stale), false);
+    let before = cluster.observers.checkers.before_message(&cluster.world, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(AgentMessage::Election(newer));
     let envelope =
         Envelope { from: A, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
-    cluster.checkers.after_message(&cluster.world, B, before);
+    cluster.observers.checkers.after_message(&cluster.world, B, before.unwrap());
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
     assert_eq!(cluster.probes()[&Probe::StaleLeader], 1);
 }
@@ -109,10 +109,10 @@ fn detects_state_change_by_stale_message() {
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
-    let before = cluster.checkers.before_message(&cluster.world, B, &gossip, true);
-    cluster.checkers.after_message(&cluster.world, B, before);
+    let before = cluster.observers.checkers.before_message(&cluster.world, B, &gossip, true);
+    cluster.observers.checkers.after_message(&cluster.world, B, before.unwrap());
     assert_eq!(caught(&cluster), ["MEM-5"]);
-    cluster.arrive(
+    cluster.world.deliver(
         Envelope {
             from: A,
             run: RunId(0),
@@ -124,6 +124,7 @@ fn detects_accepted_corrupt_gossip() {
         },
         true,
         0,
+        &mut cluster.observers,
     );
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
 }
@@ -171,8 +172,12 @@ fn drop_requires_confirmed_or_lost_copies() {
     let mut cluster = cluster();
     let owned_by_founders =
         |key: &Key| cluster.world.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
-    let keys =
-        cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
+    let keys = cluster
+        .observers
+        .checkers
+        .acks
+        .keys()
+        .map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
     let (key, version) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
     let copy = QuorumClaim {
         node: NodeId(9),
@@ -184,14 +189,16 @@ fn drop_requires_confirmed_or_lost_copies() {
     let check = |cluster: &Cluster| {
         let mut observer = Observer::default();
         observer.moves.insert(cluster.world.topology.record());
-        observer.check_dropped(&cluster.world, &cluster.checkers.acks, copy, |_| None).map(|finding| finding.invariant)
+        observer
+            .check_dropped(&cluster.world, &cluster.observers.checkers.acks, copy, |_| None)
+            .map(|finding| finding.invariant)
     };
     assert_eq!(check(&cluster), None, "confirmed, though on no disk yet");
     let replica = cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.world.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
     let loss = UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2, was_only_replica: false };
-    cluster.checkers.acks.on_power_loss(key.clone(), loss);
+    cluster.observers.checkers.acks.on_power_loss(key.clone(), loss);
     assert_eq!(check(&cluster), None, "what a power loss took it had had");
 }
 
@@ -206,7 +213,7 @@ fn detects_incomplete_copy_stage() {
     let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
-    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record));
+    cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record));
     assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
 }
 
@@ -216,15 +223,15 @@ fn crashed_joiner_copies_count_if_durable() {
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
     while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
-        to_copy.clone_from(&cluster.checkers.observer.as_ref().unwrap().to_copy);
+        to_copy.clone_from(&cluster.observers.checkers.observer.as_ref().unwrap().to_copy);
         assert!(cluster.step());
     }
     let topology = Arc::clone(&cluster.world.topology);
     let again = |cluster: &mut Cluster| {
-        let observer = cluster.checkers.observer.as_mut().unwrap();
+        let observer = cluster.observers.checkers.observer.as_mut().unwrap();
         observer.to_copy.clone_from(&to_copy);
-        let findings = observer.on_stage(&cluster.world, &cluster.checkers.acks, &topology);
-        cluster.checkers.violations.report(&cluster.world, findings);
+        let findings = observer.on_stage(&cluster.world, &cluster.observers.checkers.acks, &topology);
+        cluster.observers.checkers.violations.report(&cluster.world, findings);
         caught(cluster).len()
     };
     cluster.power_loss("d").unwrap();
@@ -238,14 +245,14 @@ fn detects_invalid_topology_sequence() {
     let mut cluster = cluster();
     let mut record = cluster.world.topology.record().clone();
     record.members.pop();
-    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
+    cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
-    cluster.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
+    cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.world.now, &fence).unwrap();
-    cluster.checkers.after_event(&cluster.world, B, false);
+    cluster.observers.checkers.after_event(&cluster.world, B, false);
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
 }
 
@@ -271,12 +278,12 @@ fn detects_acknowledged_write_without_copies() {
 fn detects_drop_before_transfer() {
     let mut cluster = cluster();
     let discard = Request::Discard { epoch: cluster.world.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
-    cluster.checkers.before_request(&cluster.world, A, &discard);
+    cluster.observers.checkers.before_request(&cluster.world, A, &discard);
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
     let replica = cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.world.topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
-    cluster.checkers.before_request(&cluster.world, A, &discard);
+    cluster.observers.checkers.before_request(&cluster.world, A, &discard);
     assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
 }
 
@@ -285,10 +292,10 @@ fn detects_stale_quorum_read() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
-        cluster.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
-        cluster.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, found);
+        cluster.observers.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+        cluster.observers.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, found);
     };
-    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    let held = cluster.observers.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
     ask(&mut cluster, Some(Version { time: Time(held.time.0 - 1), ..held }));
@@ -298,9 +305,9 @@ fn detects_stale_quorum_read() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
     // A read that begins after a deletion and ends after the next put may have come between them.
-    cluster.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+    cluster.observers.checkers.on_request(&cluster.world, crate::cluster::OperationId(9_999), &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
-    cluster.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, None);
+    cluster.observers.checkers.on_found(&cluster.world, crate::cluster::OperationId(9_999), A, &key, None);
     assert_eq!(caught(&cluster).len(), 2);
 }
 
@@ -309,7 +316,7 @@ fn detects_version_regression() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.world.topology.epoch();
-    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    let held = cluster.observers.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
     let entry = crate::types::Entry { value: None, version: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.world.topology.replicas(key.token()).as_slice().first().unwrap();
@@ -322,10 +329,10 @@ fn detects_version_regression() {
         request_id: RequestId::Agent,
         body: Body::Request(request),
     };
-    let incoming = cluster.checkers.before_merge(&cluster.world, &envelope);
+    let incoming = cluster.observers.checkers.before_merge(&cluster.world, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
     cluster.world.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
-    cluster.checkers.after_merge(&cluster.world, node, (A, RequestId::Agent), incoming);
+    cluster.observers.checkers.after_merge(&cluster.world, node, (A, RequestId::Agent), incoming);
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
 
@@ -337,6 +344,7 @@ fn early_tombstone_purge_is_not_violation() {
     let key = Key::new(&b"3"[..]).unwrap();
     // Every replica has it, and a floor above it, when the coordinator hears of the second.
     while cluster
+        .observers
         .checkers
         .acks
         .get(&key)
@@ -394,7 +402,7 @@ fn restart_check_skips_purged_keys() {
     cluster.repair().unwrap();
     cluster.advance(Time(5_000_000));
     let key = |name: &[u8]| Key::new(name).unwrap();
-    let deleted = cluster.checkers.acks.get(&key(b"a")).unwrap().acked.clone().unwrap();
+    let deleted = cluster.observers.checkers.acks.get(&key(b"a")).unwrap().acked.clone().unwrap();
     assert!(
         cluster
             .world
@@ -408,7 +416,7 @@ fn restart_check_skips_purged_keys() {
             .knows_deleted(&key(b"a"), deleted.version)
             .is_some()
     );
-    cluster.checkers.on_restart(&cluster.world, A, false);
+    cluster.observers.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.put(b"b", b"1", &all).unwrap();
     cluster
@@ -419,7 +427,7 @@ fn restart_check_skips_purged_keys() {
         .store()
         .discard(cluster.world.topology.epoch(), &[TokenRange::ALL])
         .unwrap();
-    cluster.checkers.on_restart(&cluster.world, A, false);
+    cluster.observers.checkers.on_restart(&cluster.world, A, false);
     assert_eq!(caught(&cluster), ["KV-2"]);
 }
 
@@ -434,10 +442,10 @@ fn detects_non_quorum_read_with_replicas_down() {
     let Some(NodeOutput::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
     (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.world.topology.epoch());
     ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
-    let written = cluster.checkers.acks.due(&answer.key).unwrap();
-    cluster.checkers.on_returned(&cluster.world, A, &answer, written);
+    let written = cluster.observers.checkers.acks.due(&answer.key).unwrap();
+    cluster.observers.checkers.on_returned(&cluster.world, A, &answer, written);
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.checkers.on_returned(&cluster.world, A, &answer, Version::MAX);
+    cluster.observers.checkers.on_returned(&cluster.world, A, &answer, Version::MAX);
     assert_eq!(caught(&cluster), ["KV-5"]);
 }
 
@@ -451,9 +459,9 @@ fn detects_log_stop_without_fault() {
 #[test]
 fn forced_removal_excuses_only_held_keys() {
     let mut cluster = cluster();
-    cluster.checkers.on_forced_removal(&cluster.world, &[A], &BTreeMap::new());
+    cluster.observers.checkers.on_forced_removal(&cluster.world, &[A], &BTreeMap::new());
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
-    cluster.checkers.on_forced_removal(&cluster.world, &[NodeId(3)], &BTreeMap::new());
+    cluster.observers.checkers.on_forced_removal(&cluster.world, &[NodeId(3)], &BTreeMap::new());
     assert_eq!(caught(&cluster), ["KV-1"]);
 }
 
@@ -472,6 +480,6 @@ fn aborted_joiner_is_not_holder() {
     cluster.advance(Time(2_000));
     cluster.kill("joiner").unwrap();
     cluster.advance(Time(3_000_000));
-    let write = cluster.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
+    let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
     assert!(cluster.world.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
 }

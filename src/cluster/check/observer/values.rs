@@ -2,48 +2,25 @@
 //!
 //! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
+use crate::cluster::check::checkers::Checkers;
 use crate::cluster::check::rules::values::ValueChecker;
 use crate::cluster::check::rules::{Finding, QuorumClaim, asked, shown};
-use crate::cluster::{Checkers, Cluster, OperationId, World};
+use crate::cluster::world::World;
 use crate::node::ClientAnswer;
-use crate::protocol::envelope::{Body, Envelope, RequestId};
-use crate::protocol::{hlc::is_from_future, message::Request, operation::Outcome};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use crate::protocol::hlc::is_from_future;
+use crate::protocol::message::Request;
+use crate::protocol::operation::Outcome;
 use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
 /// A version that a replica is given, and the one that it held before.
+#[derive(Debug)]
 pub(in crate::cluster) struct IncomingVersion {
     key: Key,
     version: Version,
     epoch: Epoch,
     is_put: bool,
     before: Option<Version>,
-}
-
-impl Cluster {
-    /// KV-10: checks the version that a coordinator gives a write of `key`.
-    pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
-        let world = &self.world;
-        let Checkers { observer, values, violations, .. } = &mut self.checkers;
-        if observer.is_some() && !world.is_served {
-            let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
-            violations.report(world, values.on_new_version(node, version, held));
-        }
-    }
-
-    /// KV-6: checks a put that has definitely failed.
-    pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let world = &self.world;
-        let Checkers { observer, values, violations, acks, .. } = &mut self.checkers;
-        let Some(Entry { version, .. }) = answer.written else { return };
-        acks.on_failed(&answer.key, version);
-
-        // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
-        if world.network.counts().duplicated == 0 && !world.is_served {
-            let holds = |node: &NodeId| observer.is_some() && world.version_at(*node, &answer.key) == Some(version);
-            let holders: Vec<NodeId> = world.nodes.keys().copied().filter(holds).collect();
-            violations.report(world, values.on_failed(node, version, &holders));
-        }
-    }
 }
 
 impl Checkers {
@@ -194,6 +171,29 @@ impl Checkers {
             if is_put || after.is_some() || Some(version) > observer.floor {
                 confirmations.unanswered.push((request, key, (version, epoch)));
             }
+        }
+    }
+
+    /// KV-10: checks the version that a coordinator gives a write of `key`.
+    pub fn check_new_version(&mut self, world: &World, node: NodeId, key: &Key, version: Version) {
+        let Checkers { observer, values, violations, .. } = self;
+        if observer.is_some() && !world.is_served {
+            let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
+            violations.report(world, values.on_new_version(node, version, held));
+        }
+    }
+
+    /// KV-6: checks a put that has definitely failed.
+    pub fn check_failed_put(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
+        let Checkers { observer, values, violations, acks, .. } = self;
+        let Some(Entry { version, .. }) = answer.written else { return };
+        acks.on_failed(&answer.key, version);
+
+        // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
+        if world.network.counts().duplicated == 0 && !world.is_served {
+            let holds = |node: &NodeId| observer.is_some() && world.version_at(*node, &answer.key) == Some(version);
+            let holders: Vec<NodeId> = world.nodes.keys().copied().filter(holds).collect();
+            violations.report(world, values.on_failed(node, version, &holders));
         }
     }
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// One operation of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Observation<K> {
+pub struct HistoryEntry<K> {
     /// The key, or a number that stands for it.
     pub key: K,
     /// The time of the request.
@@ -58,8 +58,8 @@ fn or_nil(value: Option<u64>) -> String {
 }
 
 /// Returns the first anomaly of each key, ordered by key. The history may be in any order.
-pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Anomaly<K>> {
-    let mut by_key: BTreeMap<&K, Vec<&Observation<K>>> = BTreeMap::new();
+pub fn check<K: Ord + Clone>(history: &[HistoryEntry<K>]) -> Vec<Anomaly<K>> {
+    let mut by_key: BTreeMap<&K, Vec<&HistoryEntry<K>>> = BTreeMap::new();
     for observation in history {
         by_key.entry(&observation.key).or_default().push(observation);
     }
@@ -75,7 +75,7 @@ struct ValueZone {
     latest_start: u64,
 }
 
-fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), Anomaly<K>> {
+fn check_key<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<(), Anomaly<K>> {
     let zones = zones(key, observations)?.into_values();
     let (mut forward, backward): (Vec<_>, Vec<_>) = zones.partition(|zone| zone.earliest_finish < zone.latest_start);
     forward.sort_by_key(|zone| zone.earliest_finish);
@@ -94,9 +94,9 @@ fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), 
     }
 }
 
-fn zones<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
+fn zones<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
     let mut zones = BTreeMap::from([(None, ValueZone::default())]);
-    for &&Observation { start, finish, action, .. } in observations {
+    for &&HistoryEntry { start, finish, action, .. } in observations {
         let HistoryAction::Write(value) = action else { continue };
         let earliest_finish = finish.unwrap_or(u64::MAX);
         let zone = ValueZone { value: Some(value), write_start: start, earliest_finish, latest_start: start };
@@ -106,7 +106,7 @@ fn zones<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<BTreeMap
     }
 
     // Reads need a pass of their own, since a read may come before its write in the history.
-    for &&Observation { start, finish, action, .. } in observations {
+    for &&HistoryEntry { start, finish, action, .. } in observations {
         let HistoryAction::Read(value) = action else { continue };
         let number = value.unwrap_or_default();
         let finish = finish.unwrap_or(u64::MAX);

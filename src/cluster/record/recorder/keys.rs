@@ -25,6 +25,7 @@ pub(super) struct TypedKeys {
 type RecordedVersions = BTreeMap<NodeId, (Version, u64)>;
 
 /// A request that is about to be served, and may change what a node holds.
+#[derive(Debug)]
 pub(in crate::cluster) enum PendingWrite {
     /// A put that is newer than the node's version.
     Put { op: Option<u64>, key: Key, entry: Entry, cause: &'static str },

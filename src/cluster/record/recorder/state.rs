@@ -6,7 +6,7 @@ use super::tape::Tape;
 use super::{Recorder, mark};
 use crate::api::Fault;
 use crate::api::recording::{Label, NodeView, RecordedEvent, figures_event, network_event, view_of};
-use crate::cluster::World;
+use crate::cluster::world::World;
 use crate::types::{NodeId, Time};
 
 #[derive(Debug, Default)]
@@ -104,8 +104,9 @@ impl StateRecorder {
 }
 
 impl Recorder {
-    /// Notices that a node has learned of another leader or term. No trace event tells of that.
-    pub fn after_agent(&mut self, world: &World, id: NodeId) {
+    /// Notices that a node has learned of another leader or term. The node does not report that.
+    pub fn after_agent(&mut self, world: &World) {
+        let Some(id) = self.active_agent.take() else { return };
         let (Some(agent), Some(host)) = (world.agent(id), world.nodes.get(&id)) else { return };
         let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
         self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));

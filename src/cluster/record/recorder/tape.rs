@@ -139,6 +139,12 @@ impl Tape {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
 
+    /// Returns true if a group has the sending of a message.
+    pub fn has_message(&self, group: GroupId, message: u32) -> bool {
+        let is_sending = |timed: &TimedEvent| matches!(timed.event, RecordedEvent::Send { id, .. } if id == message);
+        self.groups.get(&group).is_some_and(|group| group.events.iter().rev().any(is_sending))
+    }
+
     /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first one always is.
     pub fn draw(&mut self, sample: Sample) -> Option<u32> {
         let state = self.samples.entry(sample).or_default();

@@ -24,7 +24,7 @@ impl SeedRun<'_> {
 
         let labels: Vec<String> = self.labels().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
-        let sealed = self.cluster.seal_logs().map_err(io::Error::other);
+        let sealed = self.cluster.world().seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
         let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));

@@ -1,12 +1,12 @@
 use super::*;
 use crate::types::rng::Rng;
 
-fn write(value: u64, start: u64, finish: u64) -> Observation<u8> {
-    Observation { key: 0, start, finish: Some(finish), action: HistoryAction::Write(value) }
+fn write(value: u64, start: u64, finish: u64) -> HistoryEntry<u8> {
+    HistoryEntry { key: 0, start, finish: Some(finish), action: HistoryAction::Write(value) }
 }
 
-fn read(value: impl Into<Option<u64>>, start: u64, finish: u64) -> Observation<u8> {
-    Observation { key: 0, start, finish: Some(finish), action: HistoryAction::Read(value.into()) }
+fn read(value: impl Into<Option<u64>>, start: u64, finish: u64) -> HistoryEntry<u8> {
+    HistoryEntry { key: 0, start, finish: Some(finish), action: HistoryAction::Read(value.into()) }
 }
 
 #[test]
@@ -16,7 +16,7 @@ fn legal_histories_pass() {
     // While a write is under way either value may be read, the old one first.
     assert_eq!(check(&[write(1, 1, 2), write(2, 3, 9), read(1, 4, 5), read(2, 6, 7), read(2, 10, 11)]), []);
     // A write without an answer may be seen late, or never.
-    let unsure = Observation { finish: None, ..write(2, 3, 0) };
+    let unsure = HistoryEntry { finish: None, ..write(2, 3, 0) };
     assert_eq!(check(&[write(1, 1, 2), unsure, read(1, 4, 5), read(2, 100, 101)]), []);
     assert_eq!(check(&[write(1, 1, 2), unsure, read(1, 4, 5)]), []);
 }
@@ -38,9 +38,9 @@ fn detects_each_anomaly() {
 }
 
 /// The oracle: tries every order that respects time, with every subset of the unanswered writes.
-fn is_linearizable(history: &[Observation<u8>], done: u32, held: Option<u64>) -> bool {
+fn is_linearizable(history: &[HistoryEntry<u8>], done: u32, held: Option<u64>) -> bool {
     let pending = |index: usize| done & (1 << index) == 0;
-    let finish = |observation: &Observation<u8>| observation.finish.unwrap_or(u64::MAX);
+    let finish = |observation: &HistoryEntry<u8>| observation.finish.unwrap_or(u64::MAX);
     let open: Vec<usize> = (0..history.len()).filter(|index| pending(*index)).collect();
     if open.iter().all(|index| history[*index].finish.is_none()) {
         return true;
@@ -61,7 +61,7 @@ fn is_linearizable(history: &[Observation<u8>], done: u32, held: Option<u64>) ->
 
 /// A small history and where it comes from.
 struct Small {
-    history: Vec<Observation<u8>>,
+    history: Vec<HistoryEntry<u8>>,
     /// Played on a register, so legal whatever the oracle says.
     is_played: bool,
 }
@@ -82,12 +82,12 @@ fn small(rng: &mut Rng) -> Small {
     Small { history, is_played: source == 0 }
 }
 
-fn operation(rng: &mut Rng, written: &mut u64) -> Observation<u8> {
+fn operation(rng: &mut Rng, written: &mut u64) -> HistoryEntry<u8> {
     let start = 1 + rng.below(30);
     let finish = start + 1 + rng.below(8);
     if rng.below(5) < 3 {
         // One value more than there are is one that nobody wrote.
-        return Observation {
+        return HistoryEntry {
             key: 0,
             start,
             finish: Some(finish),
@@ -96,7 +96,7 @@ fn operation(rng: &mut Rng, written: &mut u64) -> Observation<u8> {
     }
     *written += 1;
     let is_answered = rng.below(4) > 0;
-    Observation { key: 0, start, finish: is_answered.then_some(finish), action: HistoryAction::Write(*written - 1) }
+    HistoryEntry { key: 0, start, finish: is_answered.then_some(finish), action: HistoryAction::Write(*written - 1) }
 }
 
 fn anything(rng: &mut Rng, written: u64) -> Option<u64> {
@@ -105,8 +105,8 @@ fn anything(rng: &mut Rng, written: u64) -> Option<u64> {
 
 /// Has every operation take effect at some moment between its start and its finish, and every read find what is there.
 /// A write without an answer may do so long after it was asked for, or never.
-fn play(rng: &mut Rng, history: &mut [Observation<u8>]) {
-    let moment = |rng: &mut Rng, operation: &Observation<u8>| {
+fn play(rng: &mut Rng, history: &mut [HistoryEntry<u8>]) {
+    let moment = |rng: &mut Rng, operation: &HistoryEntry<u8>| {
         let start = operation.start * PARTS;
         match operation.finish {
             Some(finish) => Some(start + rng.below((finish - operation.start) * PARTS)),

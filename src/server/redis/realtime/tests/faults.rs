@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::world::*;
-use crate::cluster::check::rules::history::{self, HistoryAction, Observation};
+use crate::cluster::check::rules::history::{self, HistoryAction, HistoryEntry};
 use crate::server::redis::resp::Resp;
 use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
@@ -147,7 +147,7 @@ fn versions_increase_despite_clock_skew() {
 struct History {
     /// By client: the request, its key, when it was asked, and what was wanted.
     asked: BTreeMap<u64, (u64, u64, Time, Option<u64>)>,
-    seen: Vec<Observation<u64>>,
+    seen: Vec<HistoryEntry<u64>>,
     next_value: u64,
     acknowledged: u64,
 }
@@ -190,14 +190,14 @@ impl History {
                 other => panic!("{other:?}"),
             };
             self.acknowledged += u64::from(finish.is_some());
-            self.seen.push(Observation { key, start, finish, action });
+            self.seen.push(HistoryEntry { key, start, finish, action });
         }
     }
 
     /// With the writes that were never answered.
-    fn observations(&self) -> Vec<Observation<u64>> {
+    fn observations(&self) -> Vec<HistoryEntry<u64>> {
         let open = self.asked.values().filter_map(|(_, key, start, write)| {
-            Some(Observation { key: *key, start: start.0, finish: None, action: HistoryAction::Write((*write)?) })
+            Some(HistoryEntry { key: *key, start: start.0, finish: None, action: HistoryAction::Write((*write)?) })
         });
         self.seen.iter().copied().chain(open).collect()
     }

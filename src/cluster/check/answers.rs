@@ -1,0 +1,141 @@
+//! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
+
+use super::ack_history::AckedWrite;
+use super::checkers::Checkers;
+use super::probes::Probe;
+use crate::api::Error;
+use crate::cluster::world::World;
+use crate::node::{ClientAnswer, ClientOp};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use crate::protocol::message::Reply;
+use crate::protocol::operation::{NodeList, Outcome};
+use crate::types::{Entry, Key, NodeId};
+
+impl Checkers {
+    /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
+    pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
+        for &id in world.nodes.keys() {
+            world.each_version(id, &mut |key, entry| {
+                let replicas = world.topology.replicas(key.token()).as_slice();
+                let mut running = replicas.iter().filter_map(|id| world.process(*id));
+                let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
+                self.acks.on_recovered(&key, &entry, id, replicas, is_deleted);
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Records the version that a coordinator has given to a write.
+    pub(super) fn on_version(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        id: OperationId,
+        key: &Key,
+        entry: &Entry,
+        replicas: NodeList,
+    ) {
+        self.check_new_version(world, node, key, entry.version);
+
+        // The history trusts the node for the version only: the value comes from the client.
+        let (value, expires) = match world.clients.open.get(&id).map(|client| &client.request.op) {
+            Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
+            Some(ClientOp::Delete | ClientOp::Get) => (None, None),
+            None => (entry.value.clone(), entry.expires),
+        };
+        self.acks.on_write(key, &Entry { value, version: entry.version, expires });
+
+        // If a write gets another version, it keeps the start that was noted with its first one.
+        let Some(notes) = self.processes.get_mut(&node) else { return };
+        let holds = |node, version| world.version_at(node, key) >= Some(version);
+        notes.write_starts.entry(id).or_insert_with(|| self.acks.start_write(key, replicas, world.now, holds));
+    }
+
+    /// Looks at a replica's answer, just before its receiver handles it.
+    pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
+        let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope else { return };
+        let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else { return };
+
+        match (reply, request_id) {
+            (Reply::Value { entry: Some(entry), .. }, _) => {
+                let Some(task) = process.node.task_of(&request_id) else { return };
+                self.check_entry(world, from, task.key(), entry);
+            }
+            (Reply::Stored { .. }, RequestId::Task { .. }) => {
+                let Some(task) = process.node.task_of(&request_id) else { return };
+                // The write was recorded when its client got the answer, so a later confirmation is added here.
+                if let Some((key, version)) = task.write()
+                    && task.is_answered()
+                    && world.keeps_confirmed(from, key)
+                {
+                    self.acks.on_confirmed(key, version, from);
+                }
+            }
+            (Reply::Stored { .. }, RequestId::Hint { id, .. }) => {
+                let Some((target, key, version)) = process.node.hints().kept(id) else { return };
+                if target == from && world.keeps_confirmed(from, key) {
+                    self.acks.on_confirmed(key, version, from);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks and records the outcome of an operation.
+    pub(super) fn on_decided(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
+        match &answer.outcome {
+            Ok(Outcome::Stored { .. }) => {
+                self.on_acknowledged(world, node, answer);
+                let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
+                self.hit(Probe::ExactQuorum, u64::from(is_exact));
+                self.on_stored(world, node, answer);
+            }
+            Ok(Outcome::Found { .. }) => self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
+            Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
+            Ok(Outcome::Indeterminate(_)) | Err(_) => {}
+        }
+        self.record_write(world, node, answer);
+
+        // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
+        let Some(client) = world.clients.open.get(&answer.operation) else { return };
+        self.check_available(world, node, answer, (client.started, client.epoch));
+        self.check_not_hidden(world, node, answer, client.started);
+        if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
+            self.check_read(world, node, answer, entry.as_ref());
+        }
+    }
+
+    /// Enters an acknowledged or indeterminate write in the ack history.
+    fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
+        let Some(entry) = &answer.written else { return };
+        let Some(notes) = self.processes.get_mut(&node) else { return };
+        let Some(start) = notes.write_starts.remove(&answer.operation) else { return };
+
+        let key = &answer.key;
+        let now = world.now;
+        match &answer.outcome {
+            Ok(Outcome::Stored { newer, .. }) => {
+                // A node that confirmed as a future owner drops its copy if that ring change has aborted.
+                let holds = |node: &NodeId| world.keeps_confirmed(*node, key);
+                let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
+                let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+                write.guarantee = Some((answer.planned.epoch, answer.level));
+                self.acks.on_stored(key, write, start, *newer, now);
+            }
+            Ok(Outcome::Indeterminate(_)) => self.acks.on_indeterminate(key, entry, &start, now),
+            Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
+        }
+    }
+
+    /// KV-3 to KV-5: checks the entry that a read returns to its client.
+    fn check_read(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, entry: Option<&Entry>) {
+        self.on_found(world, answer.operation, node, &answer.key, entry.map(|entry| entry.version));
+
+        let Some(entry) = entry else { return };
+        self.acks.on_read(&answer.key, entry, world.latest_clock());
+        self.on_returned(world, node, answer, entry.version);
+
+        let is_expired = entry.value.is_some() && entry.visible(world.clients_now_at(node)).is_none();
+        self.hit(Probe::ExpiredValue, u64::from(is_expired));
+    }
+}

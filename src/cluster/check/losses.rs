@@ -1,0 +1,124 @@
+//! Notes the data that faults and ring changes take from nodes, so that no check asks for it.
+//!
+//! Caveat: the ack history learns what a power loss took only when the node restarts. Until then its copies are not
+//! checked.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::ack_history::UnsyncedLoss;
+use super::checkers::Checkers;
+use super::rules::asked;
+use crate::cluster::world::World;
+use crate::cluster::world::observation::Crash;
+use crate::ring::RangeMove;
+use crate::ring::topology::{Stage, Topology};
+use crate::storage::store::Lookup;
+use crate::types::{Key, Level, NodeId, Version};
+
+impl Checkers {
+    /// Notes what a node holds, if its disk is about to lose some of it.
+    pub(super) fn before_crash(&mut self, world: &World, node: NodeId, crash: Crash) {
+        self.probe_crash(world, node);
+        if crash != Crash::Kill {
+            let held = self.versions_and_floors_at(world, node);
+            self.acks.held_at_power_loss.insert(node, (Arc::clone(&world.topology), held));
+        }
+    }
+
+    /// Notes what a restarted node has lost to a power loss or a corrupt disk.
+    pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
+        if is_unaware && let Some(observer) = &mut self.observer {
+            observer.elections.on_lost(node);
+        }
+
+        let Some((topology, held)) = self.acks.held_at_power_loss.remove(&node) else { return };
+        let kept = self.versions_and_floors_at(world, node);
+        for (key, had) in held {
+            let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
+            let quorum = asked(Level::Quorum, topology.replicas(key.token()));
+            let was_only_replica = quorum == 1 && topology.is_replica(node, key.token());
+            self.acks.on_power_loss(key, UnsyncedLoss { node, had, kept, quorum, was_only_replica });
+        }
+    }
+
+    /// Returns the version of each key on a node. For a deleted key whose tombstone is purged, that is the floor.
+    fn versions_and_floors_at(&self, world: &World, id: NodeId) -> BTreeMap<Key, Version> {
+        let Some(store) = world.store(id) else { return BTreeMap::new() };
+
+        let mut versions = world.versions_at(id);
+        for (key, _) in self.acks.keys().filter(|(_, history)| history.may_be_gone(world.latest_clock())) {
+            if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
+                versions.insert(key.clone(), floor);
+            }
+        }
+        versions
+    }
+
+    pub(super) fn before_damage(&mut self, world: &World, node: NodeId) {
+        let incarnation = self.keep_incarnation(world, node);
+        if let Some(observer) = &mut self.observer {
+            observer.memberships.on_disk(node, incarnation);
+            observer.memberships.on_created(node);
+        }
+    }
+
+    pub(super) fn before_process_end(&mut self, world: &World, node: NodeId) {
+        if world.nodes.get(&node).is_some_and(|host| host.full_disk().is_some()) {
+            // Its incarnation is not durable, so the next process may gossip the same one.
+            self.keep_incarnation(world, node);
+            self.on_created(node);
+        }
+    }
+
+    pub(super) fn before_removal(&mut self, world: &World, node: NodeId) {
+        self.acks.held_at_power_loss.remove(&node);
+        if node >= world.topology.record().next_node {
+            // It never became a member, so the next joiner gets its id.
+            self.keep_incarnation(world, node);
+        }
+        // The faults of the host have just ended.
+        self.on_faults_changed(world);
+    }
+
+    /// Saves and returns the incarnation on a disk that is about to lose it.
+    fn keep_incarnation(&mut self, world: &World, node: NodeId) -> u64 {
+        let incarnation = world.incarnation_on_disk(node).unwrap_or_default();
+        let highest = self.had_incarnations.entry(node).or_default();
+        *highest = incarnation.max(*highest);
+        incarnation
+    }
+
+    /// Notes the copies that nodes drop because the topology `before` has been replaced.
+    pub(super) fn on_topology_changed(&mut self, world: &World, before: &Topology) {
+        // A clearing takes effect even if the operator was told that it failed.
+        self.acks.on_cleared(world.topology.record().cleared_before);
+
+        match (before.stage(), world.topology.stage()) {
+            (Some(Stage::Retiring), None) => {
+                self.acks.on_moved(|key| move_of(before, key).map(|to| to.old.without(&to.new)))
+            }
+            (Some(_), None) => self.acks.on_aborted(|key| move_of(before, key).map(|to| to.new.without(&to.old))),
+            _ => {}
+        }
+    }
+
+    /// Gives up the data of nodes that are removed by force. Returns the keys whose newest version is lost, sorted.
+    pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
+        let remaining = world.newest_versions(nodes);
+        self.on_forced_removal(world, nodes, &remaining);
+
+        let mut lost: Vec<Key> =
+            nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
+        lost.sort_unstable();
+        lost
+    }
+}
+
+/// Returns the moving range that contains `key`.
+fn move_of<'a>(topology: &'a Topology, key: &Key) -> Option<&'a RangeMove> {
+    let moves = topology.moves();
+    // The moves are sorted and disjoint, so only the first that ends at or after the token can contain it.
+    let index = moves.partition_point(|moved| moved.range.last < key.token());
+    moves.get(index).filter(|moved| moved.range.contains(key.token()))
+}

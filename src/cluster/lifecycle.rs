@@ -1,0 +1,118 @@
+//! Starts the nodes of a cluster, and closes their logs.
+
+use std::sync::Arc;
+
+use super::Cluster;
+use super::world::observation::{Observation, Sink};
+use crate::api::{Error, RestartReport};
+use crate::node::NodeConfig;
+use crate::ring::Member;
+use crate::ring::topology::{Topology, TopologyCache};
+use crate::storage::store::RecoveredState;
+use crate::types::{NodeId, Time};
+
+/// The least time between two clock records, so that they stay a small part of a log.
+const CLOCK_INTERVAL: Time = Time(100_000);
+/// The same for a served cluster, whose time passes even without requests.
+const SERVED_CLOCK_INTERVAL: Time = Time(10 * Time::SECOND.0);
+
+impl Cluster {
+    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
+    pub(crate) fn create_node(
+        &mut self,
+        member: &Member,
+        topology: Arc<Topology>,
+        contact: Option<NodeId>,
+    ) -> Result<(), Error> {
+        let id = member.id;
+        self.world.dir.vacate(&member.label)?;
+        self.world.insert_host(member, &mut self.observers);
+
+        let config = NodeConfig { topology, contact, ..self.world.node_config(id, &member.label) };
+        if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
+            self.world.nodes.remove(&id);
+            return Err(match error {
+                Error::Storage(error) => error.during_creation().into(),
+                other => other,
+            });
+        }
+
+        self.observers.observe(&self.world, Observation::Created(member));
+        Ok(())
+    }
+
+    /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
+    pub(crate) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
+        let id = self.world.find(label)?;
+        if self.world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: label.to_owned() });
+        }
+        if self.world.log_error(id).is_some() {
+            // A failed log stays stopped for the life of its process, so that process has to end first.
+            self.kill(label)?;
+        } else if !self.world.is_down(id) {
+            return Err(Error::NodeUp { label: label.to_owned() });
+        }
+
+        let started = self.replace_log_if_missing(label).and_then(|missing| {
+            let config = self.world.node_config(id, label);
+            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
+        });
+        let (missing, log) = started
+            .inspect_err(|error| self.observers.observe(&self.world, Observation::RestartFailed { node: id, error }))?;
+
+        let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
+        let is_unaware = self.world.note_restart(id, has_noticed_damage);
+        self.observers.observe(&self.world, Observation::Restarted { node: id, log: &log, is_unaware });
+
+        let mut notes = self.world.dir.directory.take_notes();
+        notes.extend(missing);
+        notes.extend(log.note(label));
+        if self.world.has_lost_vote(id) {
+            let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
+            notes.push(format!("note: {label}: {lost_vote}"));
+        }
+        Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
+    }
+
+    /// Opens a node on its disk, and carries out its first outputs.
+    pub(super) fn start_process(
+        &mut self,
+        config: NodeConfig,
+        cache: &mut TopologyCache,
+    ) -> Result<RecoveredState, Error> {
+        let id = config.id;
+        let recovered = self.world.start_process(config, cache, &mut self.observers)?;
+        self.handle_outputs(id);
+        Ok(recovered)
+    }
+
+    /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
+    pub(crate) fn log_clock(&mut self) {
+        let now = self.world.now;
+        let interval = if self.world.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
+        if now.since(self.world.clock_logged) < interval {
+            return;
+        }
+
+        self.world.clock_logged = now;
+        for id in self.world.ids_where(|id, _| self.world.is_responsive(id)) {
+            self.with_node(id, |node, _| node.note_clock(now));
+        }
+    }
+
+    /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
+    ///
+    /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
+    pub fn sync_host(&mut self) -> Result<(), Error> {
+        self.world.sync_host()
+    }
+
+    /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
+    pub fn close(self) -> Result<usize, Error> {
+        let closed = self.world.seal_logs()?;
+        self.save_marks();
+        self.note_closed();
+        Ok(closed)
+    }
+}

@@ -1,0 +1,213 @@
+//! Turns observations into the events of the trace. Changing a word here changes the hash of every seed.
+
+use super::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use crate::api::summary::stage_name;
+use crate::cluster::record::metrics::OperationKind;
+use crate::cluster::world::World;
+use crate::cluster::world::clients::OpStatus;
+use crate::cluster::world::observation::{ChangeKind, Crash, LossCause, Observation, Sink};
+use crate::node::{Durability, NodeEvent};
+use crate::protocol::agent::{AgentEvent, LeaderTask};
+use crate::protocol::envelope::Envelope;
+use crate::protocol::hints::HintOutcome;
+use crate::protocol::membership::MembershipEvent;
+use crate::protocol::ring_change::ChangeOutcome;
+use crate::types::{NodeId, Partition, Time};
+
+impl Sink for Trace {
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn observe(&mut self, world: &World, observation: Observation) {
+        let now = world.now;
+        match observation {
+            Observation::Sent { envelope, .. } => {
+                if envelope.travels() {
+                    self.record_message(now, envelope, [envelope.from, envelope.to], "send", envelope.digest());
+                }
+            }
+            Observation::Duplicated(envelope) => {
+                self.record_message(now, envelope, [envelope.from, envelope.to], "duplicate", 0);
+            }
+            Observation::Receiving { envelope, .. } => {
+                let kind = if envelope.travels() { "deliver" } else { "local" };
+                self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
+            }
+            // Even chatter is kept here, to show all that a paused node has missed.
+            Observation::Lost { envelope, cause: LossCause::Unread, .. } => {
+                self.record(message_event(now, envelope, [envelope.to, envelope.from], "drop"));
+            }
+            Observation::Lost { envelope, cause, .. } => {
+                let kind = if cause == LossCause::Cut { "cut" } else { "drop" };
+                self.record_message(now, envelope, [envelope.to, envelope.from], kind, 0);
+            }
+            Observation::Partitioned(partition) => self.record_partition(now, partition),
+            // These are frequent and make no event, so they are spared the call.
+            Observation::Stepping
+            | Observation::Stepped
+            | Observation::Playing(_)
+            | Observation::Played
+            | Observation::Received(_) => {}
+            _ => {
+                if let Some(event) = event_of(world, observation) {
+                    self.record(event);
+                }
+            }
+        }
+    }
+}
+
+impl Trace {
+    /// Adds a message. Chatter counts only in the hash: three idle nodes send a hundred a second.
+    fn record_message(
+        &mut self,
+        now: Time,
+        envelope: &Envelope,
+        [node, peer]: [NodeId; 2],
+        kind: &'static str,
+        digest: u64,
+    ) {
+        if self.is_hash_only || envelope.is_chatter() {
+            let numbers = [now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
+            self.hash_fields(numbers, [kind, envelope.name()], envelope.key());
+        } else {
+            self.record(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind) });
+        }
+    }
+
+    /// Adds an event for each node, with the number of its side.
+    fn record_partition(&mut self, now: Time, partition: &Partition) {
+        let what = if partition.is_one_way { "partition, one way: side" } else { "partition: side" };
+        for (side, number) in partition.sides.iter().zip(1..) {
+            for &node in side {
+                self.record(TraceEvent { what, number, ..event_at(now, node, "fault") });
+            }
+        }
+    }
+}
+
+fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
+    let now = world.now;
+    let at = |node, kind| event_at(now, node, kind);
+    let epoch = world.topology.epoch().0;
+
+    Some(match observation {
+        Observation::Committed { node, result } => {
+            let success = if result.durability == Durability::Synced { "synced" } else { "written" };
+            let what = if result.failure.is_some() { "failed" } else { success };
+            TraceEvent { what, number: result.replies as u64, ..at(node, "commit") }
+        }
+        Observation::Reported { node, event } => node_event(now, node, event)?,
+
+        Observation::Requested { id, client } => {
+            let what = OperationKind::of(&client.request.op).name();
+            TraceEvent { what, key: Some(client.request.key.clone()), number: id.0, ..at(client.coordinator, "start") }
+        }
+        Observation::Answered { id, client, answer } => {
+            let what = OpStatus::of(answer).name();
+            TraceEvent { what, key: Some(client.request.key.clone()), number: id.0, ..at(client.coordinator, "answer") }
+        }
+
+        Observation::Created(member) => TraceEvent { number: member.vnodes.into(), ..at(member.id, "add") },
+        Observation::Recovered { node, log } => TraceEvent { number: log.records, ..at(node, "open") },
+        Observation::Restarted { node, log, .. } => TraceEvent { number: log.records, ..at(node, "restart") },
+        Observation::Leaving(node) => at(node, "remove"),
+        Observation::HostRemoved(node) => at(node, "stop"),
+
+        Observation::Crashed { node, crash: Crash::PowerLoss } => TraceEvent { what: "power loss", ..at(node, "kill") },
+        Observation::Crashed { node, .. } => at(node, "kill"),
+        Observation::Damaged { node, damage } => TraceEvent { what: damage.name(), ..at(node, "fault") },
+        Observation::TrapSprung { node, .. } => TraceEvent { what: "trap", ..at(node, "fault") },
+        Observation::FaultChanged { node, name, amount, is_on } => {
+            let kind = if is_on { "fault" } else { "heal" };
+            TraceEvent { node, what: name, number: amount, ..TraceEvent::new(now, kind) }
+        }
+
+        Observation::VotersAppointed => {
+            TraceEvent { what: "voters appointed", number: epoch, ..TraceEvent::new(now, "change") }
+        }
+        Observation::TopologyChanged { node, .. } => {
+            TraceEvent { what: stage_name(world.topology.stage()), number: epoch, ..at(node, "stage") }
+        }
+        Observation::ChangeTakenOver { leader, from } => {
+            TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, "change") }
+        }
+        Observation::ChangeEnded { leader, kind, outcome, .. } => {
+            let peer = match kind {
+                ChangeKind::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
+                _ => None,
+            };
+            let number = match outcome {
+                ChangeOutcome::Complete(moved) if kind.is_repair() => moved.pairs.values().map(|pair| pair.keys).sum(),
+                _ => epoch,
+            };
+            TraceEvent { what: end_name(kind, outcome), peer, number, ..at(leader, "change") }
+        }
+        _ => return None,
+    })
+}
+
+fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> {
+    let at = |kind| event_at(now, node, kind);
+    Some(match *event {
+        NodeEvent::Agent(AgentEvent::Membership(ref event)) => {
+            let (kind, peer, number) = membership_event(event);
+            TraceEvent { peer, number, ..at(kind) }
+        }
+        NodeEvent::Agent(AgentEvent::Elected { term }) => TraceEvent { number: term, ..at("elect") },
+        NodeEvent::Agent(AgentEvent::Deposed { term }) => TraceEvent { number: term, ..at("depose") },
+        NodeEvent::Replanned(epoch) => TraceEvent { number: epoch.0, ..at("replan") },
+        NodeEvent::Hint { target, ref key, operation, end } => {
+            let what = end.map_or("kept", HintOutcome::name);
+            let number = operation.map_or(0, |id| id.0);
+            TraceEvent { what, peer: Some(target), key: Some(key.clone()), number, ..at("hint") }
+        }
+        NodeEvent::RolledBack { witness } => TraceEvent { what: "log rolled back", peer: Some(witness), ..at("fault") },
+        NodeEvent::Maintained(is_done) => TraceEvent { what: if is_done { "" } else { "failed" }, ..at("upkeep") },
+        NodeEvent::Agent(_) | NodeEvent::Versioned { .. } | NodeEvent::Adopted => return None,
+    })
+}
+
+/// Returns the trace's kind, peer and number for a gossip event.
+fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u64) {
+    match *event {
+        MembershipEvent::Joined { node } => ("meet", Some(node), 0),
+        MembershipEvent::Suspected { node, phi } => ("suspect", Some(node), (phi * 1_000.0) as u64),
+        MembershipEvent::Refuted { node, incarnation } => ("refuted", Some(node), incarnation),
+        MembershipEvent::Died { node } => ("dead", Some(node), 0),
+        MembershipEvent::Returned { node, incarnation } => ("return", Some(node), incarnation),
+        MembershipEvent::Left { node } => ("left", Some(node), 0),
+        MembershipEvent::Removed { node } => ("removed", Some(node), 0),
+        MembershipEvent::Raised { incarnation } => ("raise", None, incarnation),
+    }
+}
+
+/// Returns the trace's words for the end of a change.
+fn end_name(kind: ChangeKind, outcome: &ChangeOutcome) -> &'static str {
+    use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
+    let (complete, aborted) = match kind {
+        ChangeKind::Add => ("joining complete", "joining aborted"),
+        ChangeKind::Remove { .. } => ("leaving complete", "leaving aborted"),
+        ChangeKind::Clear(_) => ("clearing complete", "clearing aborted"),
+        ChangeKind::Task(HandOff(_)) => ("has handed over", "could not hand over"),
+        ChangeKind::Task(Restore(_)) => ("restored", "not restored"),
+        ChangeKind::Task(ReplaceVoters) => ("voters replaced", "voters not replaced"),
+        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair aborted"),
+        ChangeKind::Resume => ("resumed change complete", "resumed change aborted"),
+    };
+    if matches!(outcome, ChangeOutcome::Complete(_)) { complete } else { aborted }
+}
+
+/// Describes a message as `node` sees it. `peer` is the node at the other end.
+fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: &'static str) -> TraceEvent {
+    TraceEvent {
+        what: envelope.name(),
+        peer: Some(peer),
+        key: envelope.key().cloned(),
+        number: envelope.number(),
+        version: envelope.body.version(),
+        ..event_at(now, node, kind)
+    }
+}
+
+fn event_at(now: Time, node: NodeId, kind: &'static str) -> TraceEvent {
+    TraceEvent { node: Some(node), ..TraceEvent::new(now, kind) }
+}

@@ -1,0 +1,157 @@
+//! The stream of observations: everything that happens in the world, in order.
+//!
+//! The world hands each observation to a [`Sink`], and learns nothing in return. It does not know who reads them.
+//!
+//! Observations are not buffered, because a reader also looks at the world, and must see it as it is at that moment.
+//! Where the state before a step matters, there is a pair, such as `Crashing` and `Crashed`.
+
+use super::World;
+use super::clients::PendingClient;
+use super::event::SimEvent;
+use super::trap::Trap;
+use crate::api::{DiskCorruption, Error, OpReport};
+use crate::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
+use crate::protocol::agent::LeaderTask;
+use crate::protocol::envelope::{Envelope, OperationId};
+use crate::protocol::hints::HintCounts;
+use crate::protocol::ring_change::ChangeOutcome;
+use crate::ring::Member;
+use crate::ring::topology::Topology;
+use crate::storage::log::LogRecovery;
+use crate::types::{NodeId, Partition, Time, Version};
+
+/// Takes the observations of a world.
+pub(crate) trait Sink {
+    fn observe(&mut self, world: &World, observation: Observation);
+}
+
+/// Something that happens in the world.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Observation<'a> {
+    /// Time is about to move.
+    Stepping,
+    /// The next event has been played, deferred or lost.
+    Stepped,
+    /// An event is about to be played.
+    Playing(&'a SimEvent),
+    /// The event has been played, and all outputs that it caused have been carried out.
+    Played,
+
+    /// A message leaves a node, perhaps for the node itself. Messages are numbered from 1.
+    Sent { envelope: &'a Envelope, number: u64 },
+    /// The network will deliver the message twice.
+    Duplicated(&'a Envelope),
+    /// A message does not reach its receiver.
+    Lost { envelope: &'a Envelope, number: u64, cause: LossCause },
+    /// A message is about to be given to its receiver, which ignores the content unless it `is_trusted`.
+    Receiving { envelope: &'a Envelope, number: u64, is_damaged: bool, is_trusted: bool },
+    /// The node has handled that message. Its outputs have not left yet.
+    Received(NodeId),
+    /// A node's disk has finished a commit. The replies have not left yet.
+    Committed { node: NodeId, result: &'a CommitResult },
+    /// A node reports an event of its own.
+    Reported { node: NodeId, event: &'a NodeEvent },
+
+    /// No node takes a client's operation.
+    Refused(&'a ClientOp),
+    /// A client sends a request to its coordinator.
+    Requested { id: OperationId, client: &'a PendingClient },
+    /// A coordinator has the outcome of an operation. Its client may have given up already.
+    Decided { node: NodeId, answer: &'a ClientAnswer },
+    /// A client gets its answer, or gives up.
+    Answered { id: OperationId, client: &'a PendingClient, answer: &'a Result<OpReport, Error> },
+
+    /// There is a new host, without a process. Its id may have belonged to a node that never joined.
+    HostAdded(NodeId),
+    /// A host that has left the cluster is about to be stopped, and to lose its files.
+    HostRemoving(NodeId),
+    /// The host is gone.
+    HostRemoved(NodeId),
+    /// A process has opened its log, and found versions up to `newest`. Its first outputs have not left yet.
+    ProcessStarted { node: NodeId, newest: Version },
+    /// A process is about to end.
+    ProcessEnding(NodeId),
+    /// The process has ended, with these counts of its hints.
+    ProcessEnded { node: NodeId, hints: &'a HintCounts },
+    /// A new node runs.
+    Created(&'a Member),
+    /// A node of a cluster that is being opened runs.
+    Recovered { node: NodeId, log: &'a LogRecovery },
+    /// A node that was down runs again. It `is_unaware` if its disk was damaged, and it has not noticed.
+    Restarted { node: NodeId, log: &'a LogRecovery, is_unaware: bool },
+    /// A node that was down does not start.
+    RestartFailed { node: NodeId, error: &'a Error },
+
+    /// A node is about to die.
+    Crashing { node: NodeId, crash: Crash },
+    /// The node has died. Its disk has lost nothing yet.
+    Crashed { node: NodeId, crash: Crash },
+    /// The disk of a running node is about to be damaged.
+    Damaging(NodeId),
+    /// The node has crashed, and its disk is damaged.
+    Damaged { node: NodeId, damage: DiskCorruption },
+    /// The network has been cut.
+    Partitioned(&'a Partition),
+    /// Another fault has begun or ended, at one node or at all. The unit of `amount` depends on `name`.
+    FaultChanged { node: Option<NodeId>, name: &'static str, amount: u64, is_on: bool },
+    /// The clock of a node steps back.
+    ClockSetBack(NodeId),
+    /// A trap has got the message or the sync that it waited for.
+    TrapSprung { node: NodeId, trap: &'a Trap },
+    /// A trap has killed its node.
+    TrapKilled,
+
+    /// The operator has given an empty cluster its first node.
+    Founded,
+    /// The operator has appointed new voters.
+    VotersAppointed,
+    /// The operator has asked the leader to remove this node.
+    Leaving(NodeId),
+    /// `node` is the first to learn that the successor of the topology `before` is committed.
+    TopologyChanged { node: NodeId, before: &'a Topology },
+    /// A change passes to a new leader.
+    ChangeTakenOver { leader: NodeId, from: NodeId },
+    /// A change has completed or aborted.
+    ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
+}
+
+/// The reason why a message is lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LossCause {
+    /// A fault has taken it, or its receiver is down.
+    Dropped,
+    /// A partition has cut its link.
+    Cut,
+    /// It does not fit into a frame.
+    TooLong,
+    /// Its receiver was paused, and has died or has no room for it.
+    Unread,
+}
+
+/// The way in which a node dies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Crash {
+    /// Its files stay as they are.
+    Kill,
+    /// Its files lose bytes that were not synced.
+    PowerLoss,
+    /// It is killed, and its files are replaced by a backup.
+    Rollback,
+}
+
+/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ChangeKind {
+    Add,
+    Remove { is_forced: bool },
+    Clear(Version),
+    Repair,
+    Resume,
+    Task(LeaderTask),
+}
+
+impl ChangeKind {
+    pub(crate) fn is_repair(self) -> bool {
+        matches!(self, ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair))
+    }
+}
