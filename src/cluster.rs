@@ -1,14 +1,23 @@
 //! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
-//! A [`Cluster`] is a discrete-event simulator, and a [`World`] is the state that it works on. Each host has a
-//! disk and, while it is up, a [`Node`](crate::node::Node): the same code that `kvsim node` runs on sockets. Events are
-//! arriving messages, finished commits and timers. One thread plays them in the order of their times, and in the order
-//! of scheduling if the times are equal. Virtual time moves only inside the methods of [`Cluster`].
+//! A [`Cluster`] is a discrete-event simulator. Each host has a disk and, while it is up, a node: the same code that
+//! `kvsim node` runs on sockets. Events are arriving messages, finished commits and timers. One thread plays them in the
+//! order of their times, and in the order of scheduling if the times are equal. Virtual time moves only inside the
+//! methods of [`Cluster`].
 //!
 //! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
 //! Messages travel through the network, and a commit takes as long as the disk needs. No decision of the protocol
-//! belongs here. This module delivers the nodes' outputs and injects faults. `check/` has the checkers, and `record/`
-//! the trace, the metrics and the recording.
+//! belongs here.
+//!
+//! | part | holds |
+//! |---|---|
+//! | `world/` | hosts, network, disks, queue and faults. It emits observations, and knows no other part |
+//! | `check/` | the checkers, which read the observations |
+//! | `record/` | the trace, the metrics and the recording, which read them too |
+//! | `requests.rs`, `workload.rs` | the clients |
+//! | `admin/`, `change.rs`, `faults.rs` | the operator |
+//!
+//! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them.
 //!
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
@@ -21,19 +30,18 @@ mod admin;
 mod backend;
 mod change;
 pub(crate) mod check;
-mod control;
+mod checking;
 mod data_dir;
 mod dispatch;
 mod faults;
 mod inspect;
 mod lifecycle;
 mod membership_view;
-mod movement;
 mod observers;
 pub(crate) mod record;
+mod recording;
 mod requests;
 mod serving;
-mod settle;
 mod workload;
 mod world;
 
@@ -44,7 +52,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 use self::observers::Observers;
-use self::record::recorder::Recorder;
 use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
@@ -58,7 +65,7 @@ use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Levels, Limits, NodeId, Time};
 
-pub use admin::AdminJob;
+pub use admin::job::AdminJob;
 pub(crate) use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
@@ -251,11 +258,11 @@ impl Cluster {
         };
 
         if report.is_new {
-            cluster.create()?;
+            data_dir::create(&mut cluster)?;
         } else {
-            cluster.recover(&labels, &mut report)?;
+            data_dir::recover(&mut cluster, &labels, &mut report)?;
             // This session may be killed. The marks must show already that a copy from before it is old.
-            cluster.save_marks();
+            cluster.world.save_marks();
         }
         report.notes.extend(cluster.world.dir.directory.finish_recovery());
         Ok((cluster, report))
@@ -264,17 +271,6 @@ impl Cluster {
     /// Sets the consistency levels of requests that name none.
     pub fn set_levels(&mut self, levels: Levels) {
         self.world.config.levels = levels;
-    }
-
-    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
-    pub fn event_hash(&self) -> u64 {
-        self.observers.trace.hash()
-    }
-
-    /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
-    pub(crate) fn keep_only_counts(&mut self) {
-        self.observers.trace.keep_only_hash();
-        self.observers.metrics.is_count_only = true;
     }
 
     /// Plays the next event. Returns false if there is none.
@@ -306,7 +302,7 @@ impl Cluster {
     pub(crate) fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
         let end = self.world.now.plus(duration);
         let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
-        while self.has_event_by(until) {
+        while self.world.has_event_by(until) {
             if self.is_interrupted() {
                 self.log_clock();
                 return;
@@ -323,7 +319,7 @@ impl Cluster {
     /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Time(0))` give
     /// the same event hash as one [`advance`](Cluster::advance).
     pub fn advance_part(&mut self, until: Time) {
-        while self.has_event_by(until) {
+        while self.world.has_event_by(until) {
             self.step();
         }
         self.observers.observe(&self.world, Observation::Stepping);
@@ -356,16 +352,14 @@ impl Cluster {
     /// Marks the start of a command. A replayed command stops at `planned`.
     pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
         self.interrupt = InterruptState { planned, ..InterruptState::default() };
-        self.record(Recorder::between_commands);
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.between_commands(&self.world);
+        }
     }
 
     /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.
     pub(crate) fn stopped(&self) -> (Option<u64>, u64) {
         (self.interrupt.stopped_at.get(), self.interrupt.polls.get())
-    }
-
-    fn has_event_by(&self, time: Time) -> bool {
-        self.world.queue.next_at().is_some_and(|at| at <= time)
     }
 
     /// Plays events until `poll` is ready. Every blocking call waits here.

@@ -29,10 +29,12 @@ const LAYERS: &[&[&str]] = &[
 const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (&["storage"], "crate::ring", "a disk knows ranges of tokens, not their owners"),
     (&["server/node"], "crate::cluster", "a live node does not depend on the simulator"),
+    (CLUSTER_PARTS, "impl Cluster {", "a part of the cluster would reach the other parts through it"),
     (CLOCKLESS, "types::clock", "time and randomness are arguments here, or runs do not repeat"),
     (THREADED, "std::sync", "take it from `types::sync`, or shuttle does not see it"),
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
+const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/"];
 const CLOCKLESS: &[&str] = &["page", "command", "cluster", "api", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 
@@ -59,10 +61,7 @@ fn wrong_imports_are_found() {
 /// A file may use the items that its parent defines. An item that the parent only passes on counts as its sibling's.
 #[test]
 fn siblings_import_in_one_direction() {
-    let mut cycles = sibling_cycles(&sources("src"));
-    // The simulated world still calls its checkers and recorders, which look at it in turn.
-    let is_in_cluster = |module: &str| module.rsplit_once("::").is_some_and(|(parent, _)| parent == "crate::cluster");
-    cycles.retain(|import| !import.split(" imports ").all(is_in_cluster));
+    let cycles = sibling_cycles(&sources("src"));
     assert!(cycles.is_empty(), "these imports form cycles:\n{}\n", cycles.join("\n"));
 }
 

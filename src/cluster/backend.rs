@@ -1,6 +1,7 @@
 //! The simulated cluster as a [`Backend`]. It offers everything.
 
-use super::{AdminJob, Cluster, OperationId};
+use super::Cluster;
+use super::admin::job::AdminJob;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
@@ -8,6 +9,7 @@ use crate::api::{
     KeyRequest, LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, Placement, PowerLossReport, ReplicaCopy,
     RingPlan, RingReport, Scanned, Simulator, StatsReport, StatusReport,
 };
+use crate::protocol::envelope::OperationId;
 use crate::types::{Levels, LimitError, Time};
 
 /// Virtual time passes while a request has no reply, and only then.
@@ -225,6 +227,9 @@ impl Simulator<OperationId> for Cluster {
         started: Time,
         reply: Result<OpReport, Error>,
     ) -> Result<Explanation, Error> {
-        self.explain(*id, key, started, reply)
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.on_explained(*id);
+        }
+        self.observers.trace.explain(&self.world, *id, key, started, reply)
     }
 }

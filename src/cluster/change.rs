@@ -7,21 +7,22 @@
 //!
 //! A node that has left the ring stays up until it has answered its clients, so that leaving fails no operation.
 
-use std::borrow::Cow;
+mod progress;
+
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
+use self::progress::aborted;
 use super::Cluster;
+use super::world::World;
 use super::world::observation::{ChangeKind, Observation, Sink};
 use crate::api::movement::MoveTracker;
-use crate::api::summary::stage_name;
-use crate::api::{ChangeUnderWay, Error, RingChangeReport};
+use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
-use crate::ring::topology::Stage;
 use crate::types::{Key, NodeId, Time};
 
 /// The change in progress, and the outcomes of earlier ones.
@@ -42,7 +43,7 @@ pub(super) struct ChangeLog {
 
 /// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
 #[derive(Debug)]
-struct ObservedChange {
+pub(super) struct ObservedChange {
     id: ChangeId,
     leader: NodeId,
     kind: ChangeKind,
@@ -112,6 +113,18 @@ impl ChangeLog {
     fn current(&self) -> Option<&ObservedChange> {
         self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
     }
+
+    /// Returns true if no change is in progress or waiting to be retried.
+    pub(super) fn is_idle(&self) -> bool {
+        self.current().is_none() && self.retry.is_none()
+    }
+
+    pub(super) fn on_task_begun(&mut self, world: &World, leader: NodeId, id: ChangeId, task: LeaderTask) {
+        // A deposed leader may not know yet that it is deposed.
+        if id.term == world.ready_term {
+            self.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), world.now));
+        }
+    }
 }
 
 impl ObservedChange {
@@ -134,110 +147,18 @@ impl Cluster {
 
     /// Returns the stage and the percent done of the change in progress.
     pub fn ring_change(&self) -> Option<(&'static str, u8)> {
-        let change = self.changes.current()?;
-        let machine = self.machine(change);
-
-        // Fencing is shown as soon as it is proposed, the other stages when they are committed.
-        let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
-        let percent = machine.map_or(change.percent_before, RingChange::percent);
-        Some((stage_name(self.world.topology.stage().or(proposed)), percent))
+        self.changes.progress(&self.world)
     }
 
     /// Returns the progress and the purpose of the change in progress.
     pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
-        let (stage, percent) = self.ring_change()?;
-        let change = self.changes.current()?;
-
-        let nodes = self.world.labels_of(&change.nodes());
-        let what = match change.kind {
-            ChangeKind::Add => format!("{} joins", nodes.join(", ")),
-            ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
-            ChangeKind::Remove { .. } => format!("{} leave", nodes.join(", ")),
-            ChangeKind::Clear(_) => "deleting all data".to_owned(),
-            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
-            ChangeKind::Resume => "resuming an interrupted change".to_owned(),
-            ChangeKind::Task(LeaderTask::HandOff(id)) => {
-                format!("{} hands over keys it does not own", self.world.label(id))
-            }
-            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", self.world.label(id)),
-            ChangeKind::Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
-        };
-        Some(ChangeUnderWay { stage, percent, what })
-    }
-
-    pub(super) fn change_percent(&self) -> u8 {
-        self.ring_change().map_or(0, |(_, percent)| percent)
-    }
-
-    /// Returns true if no change is in progress or waiting to be retried.
-    pub(super) fn has_no_change(&self) -> bool {
-        self.changes.current().is_none() && self.changes.retry.is_none()
-    }
-
-    /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
-    pub(super) fn check_no_change(&self) -> Result<(), Error> {
-        let is_task = matches!(self.changes.running_kind(), Some(ChangeKind::Task(_))) && self.blocked().is_none();
-        if is_task || self.changes.current().is_none() { Ok(()) } else { Err(self.busy()) }
-    }
-
-    /// Returns the error for a command that finds a change in progress.
-    pub(super) fn busy(&self) -> Error {
-        self.blocked().unwrap_or(Error::ChangeInProgress { percent: self.change_percent() })
+        self.changes.describe(&self.world)
     }
 
     /// Returns true if a ring change is in progress, and cannot get a leader without one of these nodes.
     pub(crate) fn change_needs_any_of(&self, labels: &[String]) -> bool {
-        !self.has_no_change()
+        !self.changes.is_idle()
             && self.world.missing_voters().iter().any(|voter| labels.contains(&self.world.label(*voter)))
-    }
-
-    /// Returns an error if the running change waits only for nodes that the operator has to bring back.
-    pub(super) fn blocked(&self) -> Option<Error> {
-        let running = self.changes.running.as_ref()?;
-        let leader = running.leader;
-
-        // A change whose leader is paused or gone waits for an election, and so for the voters that are missing.
-        let machine = if self.world.faults.is_paused(leader) { None } else { self.machine(running) };
-        let awaited = machine.map_or_else(|| self.world.missing_voters(), RingChange::waits_for);
-
-        let has_failed = |id| self.world.is_down(id) || self.world.log_error(id).is_some();
-        let is_stuck =
-            |&id: &NodeId| has_failed(id) || self.world.faults.is_paused(id) || self.world.are_partitioned(leader, id);
-        if awaited.is_empty() || !awaited.iter().all(is_stuck) {
-            return None;
-        }
-
-        let percent = self.change_percent();
-        Some(match &Vec::from_iter(awaited)[..] {
-            &[id] if has_failed(id) => Error::ChangeBlocked { label: self.world.label(id), percent },
-            &[id] if self.world.faults.is_paused(id) => Error::ChangePaused { label: self.world.label(id), percent },
-            awaited => {
-                let mut nodes = Vec::new();
-                let mut remedies = Vec::new();
-                for &id in awaited {
-                    let (why, remedy) = self.diagnose(id, leader);
-                    nodes.push((self.world.label(id), why));
-                    remedies.push(remedy);
-                }
-                // All partitioned nodes have the same remedy.
-                remedies.dedup();
-                Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") }
-            }
-        })
-    }
-
-    /// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
-    fn diagnose(&self, id: NodeId, leader: NodeId) -> (Cow<'static, str>, String) {
-        let label = self.world.label(id);
-        if self.world.is_down(id) {
-            ("down".into(), format!("restart {label}"))
-        } else if self.world.log_error(id).is_some() {
-            (self.log_state(id).into(), format!("kill {label}; restart {label}"))
-        } else if self.world.faults.is_paused(id) {
-            ("paused".into(), format!("resume {label}"))
-        } else {
-            (format!("partitioned from {}", self.world.label(leader)).into(), "heal network".to_owned())
-        }
     }
 
     /// Gives an operator's change to an idle leader. Returns the channel on which its end arrives.
@@ -251,7 +172,7 @@ impl Cluster {
         let Some(id) = self.world.agent(leader).map(Agent::next_change) else { return };
 
         // The change is noted first, because `with_node` already handles the leader's first requests and events.
-        let tracker = self.track(&change);
+        let tracker = track(&self.world, &change);
         self.changes.running =
             Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.world.now) });
 
@@ -268,13 +189,6 @@ impl Cluster {
             && let Some((kind, change, waiter)) = self.changes.retry.take()
         {
             self.submit_change(leader, kind, change, waiter);
-        }
-    }
-
-    pub(super) fn on_task_begun(&mut self, leader: NodeId, id: ChangeId, task: LeaderTask) {
-        // A deposed leader may not know yet that it is deposed.
-        if id.term == self.world.ready_term {
-            self.changes.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), self.world.now));
         }
     }
 
@@ -307,7 +221,7 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::ChangeTakenOver { leader, from: change.leader });
 
         // An old leader that is paused or partitioned has not abandoned the change yet.
-        let moved = self.machine(&change).map(|machine| machine.moved().clone());
+        let moved = machine(&self.world, &change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
 
         let silent = mem::replace(&mut change.leader, leader);
@@ -348,12 +262,12 @@ impl Cluster {
             }
             (_, outcome, None) => self.changes.deliver(change.waiter, ChangeEnd::Data(outcome)),
             (_, ChangeOutcome::Aborted { silent }, _) => {
-                let error = self.aborted(&change, silent);
+                let error = aborted(&self.world, &change, silent);
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
             }
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let lost = self.retire(&change.nodes(), is_forced);
-                let mut report = self.move_report(tracker, &moved, &lost, change.started);
+                let mut report = move_report(&self.world, tracker, &moved, &lost, change.started);
                 for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
@@ -364,7 +278,7 @@ impl Cluster {
                 return;
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let report = self.move_report(tracker, &moved, &[], change.started);
+                let report = move_report(&self.world, tracker, &moved, &[], change.started);
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
@@ -401,44 +315,41 @@ impl Cluster {
         }
         self.retry_change();
     }
+}
 
-    /// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
-    fn machine(&self, change: &ObservedChange) -> Option<&RingChange> {
-        let (id, machine) = self.world.agent(change.leader)?.change()?;
-        (id == change.id).then_some(machine)
+/// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
+pub(super) fn machine<'a>(world: &'a World, change: &ObservedChange) -> Option<&'a RingChange> {
+    let (id, machine) = world.agent(change.leader)?.change()?;
+    (id == change.id).then_some(machine)
+}
+
+/// Starts tracking a change, if nodes join or leave in it.
+pub(super) fn track(world: &World, change: &Change) -> Option<MoveTracker> {
+    // `MoveTracker::open` checks this too, but only after the keys have been listed, which takes O(keys).
+    if !matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_)) {
+        return None;
     }
+    MoveTracker::open(&world.topology, change, &world.stored_keys())
+}
 
-    /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
-    fn aborted(&self, change: &ObservedChange, silent: NodeId) -> Error {
-        let label = self.world.label(silent);
-        let keys = self.world.live_keys(silent).len() as u64;
-        let members = self.world.ring_members();
-
-        // The error of a forced removal lists the silent node with the leavers: they could be removed together.
-        let mut leavers = [change.nodes(), vec![silent]].concat();
-        leavers.sort_unstable();
-
-        let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
-        let awaited = self.world.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
-
-        if keys > 0 && matches!(members, [member] if member.id == silent) {
-            Error::LastCopy { label, keys }
-        } else if is_forced && self.world.is_down(silent) && leavers.len() < members.len() {
-            Error::ReceiverDown { label, leavers: self.world.labels_of(&leavers) }
-        } else if self.world.is_recovering(silent) && !awaited.is_empty() {
-            Error::ReceiverRecovering { label, awaited: self.world.labels_of(&awaited) }
-        } else if self.world.is_recovering(silent) && self.world.is_believed_alive(change.leader, silent) {
-            Error::ReceiverNotRestored { label }
-        } else {
-            Error::ChangeAborted { label }
-        }
-    }
+pub(super) fn move_report(
+    world: &World,
+    tracker: &MoveTracker,
+    moved: &TransferStats,
+    lost: &[Key],
+    started: Time,
+) -> RingChangeReport {
+    let pairs = PairReport::all(moved, |node| world.label(node));
+    let mut report = tracker.report(&world.topology, pairs, lost, &world.stored_keys(), world.now.since(started));
+    report.notes.extend(world.dir.directory.take_notes());
+    report
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::api::{AdminCommand, DiskCorruption};
+    use crate::cluster::admin::wait::await_leader;
     use crate::cluster::{Backing, ClusterConfig};
 
     /// node2 answers, but has lost its vote. The leader learns that only during the removal.
@@ -446,7 +357,7 @@ mod tests {
     fn abort_names_unrestored_node() {
         let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-        cluster.await_leader().unwrap();
+        await_leader(&mut cluster).unwrap();
         cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
         let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
         let mut job = cluster.start_admin(removal).unwrap();

@@ -112,7 +112,7 @@ impl Cluster {
             AgentEvent::Elected { term } => self.world.elected_term = term.max(self.world.elected_term),
             AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
             AgentEvent::Committed(topology) => self.world.commit_topology(node, topology, &mut self.observers),
-            AgentEvent::ChangeBegun { change, task } => self.on_task_begun(node, change, task),
+            AgentEvent::ChangeBegun { change, task } => self.changes.on_task_begun(&self.world, node, change, task),
             AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
             AgentEvent::ChangeAbandoned { change, moved, percent } => self.changes.on_abandoned(change, moved, percent),
             AgentEvent::Membership(_) | AgentEvent::Deposed { .. } => {}

@@ -1,6 +1,7 @@
 //! The commands that inject and end faults. The [world](super::world::faults) carries them out.
 
 use super::Cluster;
+use super::check::ack_history::loss_reports;
 use super::world::delays::Delays;
 use super::world::observation::Crash;
 use super::world::trap::Trap;
@@ -167,7 +168,7 @@ impl Cluster {
             }
         }
 
-        HealReport { ended, lost: self.world.lost_writes(lost.iter()), notes }
+        HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }
     }
 
     /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::Cluster;
+use super::world::World;
 use super::world::observation::{Observation, Sink};
 use crate::api::{Error, RestartReport};
 use crate::node::NodeConfig;
 use crate::ring::Member;
-use crate::ring::topology::{Topology, TopologyCache};
+use crate::ring::topology::{Topology, TopologyCache, founding_voters};
 use crate::storage::store::RecoveredState;
-use crate::types::{NodeId, Time};
+use crate::types::{MAX_VNODES, NodeId, Time};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Time = Time(100_000);
@@ -54,7 +55,7 @@ impl Cluster {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
 
-        let started = self.replace_log_if_missing(label).and_then(|missing| {
+        let started = self.world.replace_log_if_missing(label).and_then(|missing| {
             let config = self.world.node_config(id, label);
             Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
         });
@@ -111,8 +112,38 @@ impl Cluster {
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
     pub fn close(self) -> Result<usize, Error> {
         let closed = self.world.seal_logs()?;
-        self.save_marks();
-        self.note_closed();
+        self.world.save_marks();
+        self.world.note_closed();
         Ok(closed)
     }
+}
+
+/// Returns the number of tokens for `weight`, or E401 if it is 0 or too large.
+pub(super) fn vnodes_of_weight(world: &World, weight: f64) -> Result<u16, Error> {
+    // The cast saturates, and turns NaN into 0.
+    let given = (weight * f64::from(world.config.vnodes)).round() as usize;
+    let error = Error::Setting { setting: "weight times vnodes", given, least: 1, most: MAX_VNODES.into() };
+    u16::try_from(given).ok().filter(|tokens| (1..=MAX_VNODES).contains(tokens)).ok_or(error)
+}
+
+/// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
+pub(super) fn create_founders(cluster: &mut Cluster, members: &[Member]) -> Result<(), Error> {
+    let Some(last) = members.last() else { return Ok(()) };
+
+    let mut record = cluster.world.topology.record().clone();
+    record.epoch = record.epoch.next();
+    record.next_node = NodeId(last.id.0 + 1);
+    record.voters = founding_voters(members);
+    record.members = members.to_vec();
+
+    let empty = std::mem::replace(&mut cluster.world.topology, Arc::new(Topology::new(record)));
+    for member in members {
+        let topology = Arc::clone(&cluster.world.topology);
+        if let Err(error) = cluster.create_node(member, topology, None) {
+            // The ring must not name a node that does not exist.
+            cluster.world.topology = empty;
+            return Err(error);
+        }
+    }
+    Ok(())
 }

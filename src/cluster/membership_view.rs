@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use super::Cluster;
+use super::world::World;
 use super::world::control_plane::phase;
 use crate::api::summary::{down_note, shares};
 use crate::api::{
-    Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeStatus, StatusReport,
-    VoterReport,
+    Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NodeStatus, StatusReport, VoterReport,
 };
 use crate::protocol::agent::Agent;
 use crate::protocol::membership::{MemberState, MemberView};
@@ -19,14 +19,15 @@ use crate::types::NodeId;
 impl Cluster {
     /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
     pub fn leader(&self) -> LeaderReport {
-        let leaders = self.observers().filter(|(_, agent)| agent.election().is_leader());
+        let leaders = observers(&self.world).filter(|(_, agent)| agent.election().is_leader());
         let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.world.term_of(*id));
-        let newest = self.observers().map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.world.ready_term);
+        let newest =
+            observers(&self.world).map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.world.ready_term);
         let term = leader.map_or(newest, |id| self.world.term_of(id));
 
         // The term must match too, because one node may lead in several terms.
         let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
-        let (informed, others): (Vec<_>, Vec<_>) = self.observers().partition(|(_, agent)| knows(agent));
+        let (informed, others): (Vec<_>, Vec<_>) = observers(&self.world).partition(|(_, agent)| knows(agent));
 
         let voters = self.world.topology.record().voters.iter();
         let members = self.world.ring_members().iter().map(|member| &member.id);
@@ -40,65 +41,8 @@ impl Cluster {
                 .collect(),
             lost_votes: self.world.labels_of(members.filter(|id| self.world.has_lost_vote(**id))),
             known_to: self.world.labels_of(informed.iter().map(|(id, _)| id)),
-            others: others.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
-            absence: leader.is_none().then(|| self.no_leader_reason()),
-        }
-    }
-
-    /// Returns the error for a command that needs a leader and finds none.
-    pub(super) fn no_leader(&self) -> Error {
-        let NoLeaderReason { why, remedy } = self.no_leader_reason();
-        match self.ring_change() {
-            Some((_, percent)) => Error::ChangeHasNoLeader { percent, why, remedy },
-            None => Error::NoLeader { why, remedy },
-        }
-    }
-
-    fn no_leader_reason(&self) -> NoLeaderReason {
-        let voters = &self.world.topology.record().voters;
-        let missing = Vec::from_iter(self.world.missing_voters());
-        let named = self.world.labels_of(voters).join(", ");
-        let why = match (&voters[..], &missing[..]) {
-            ([], _) => "there are no voters".to_owned(),
-            (_, []) if self.world.check_room().is_err() => "the disk is full, so votes cannot be written".to_owned(),
-            (_, []) => format!("no majority of the voters ({named}) agrees on a leader"),
-            _ => format!("{} cannot vote (voters: {named})", self.world.labels_of(&missing).join(", ")),
-        };
-        NoLeaderReason { why, remedy: self.remedy(&missing) }
-    }
-
-    /// Tells the operator how to get a leader, given the voters that are `missing`.
-    fn remedy(&self, missing: &[NodeId]) -> String {
-        let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
-        let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
-
-        let members = self.world.ring_members();
-        let nobody_votes = !members.is_empty() && members.iter().all(|member| self.world.has_lost_vote(member.id));
-        let down = self.world.labels_of(missing.iter().filter(|id| self.world.is_down(**id)));
-        let stopped = self.world.topology.record().voters.iter().find(|id| self.world.log_error(**id).is_some());
-
-        if nobody_votes && let [alone] = &self.world.members()[..] {
-            reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
-        } else if nobody_votes {
-            "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
-                .to_owned()
-        } else if let Some(first) = down.first() {
-            let restart = advice("restart voters until a majority is up", &format!("restart {first}"));
-            // A removal cannot begin while another change is in progress.
-            let remove = format!(", or if they are permanently lost: removenode {} --force", down.join(" "));
-            if self.ring_change().is_some() { restart } else { restart + &remove }
-        } else if let Some(&id) = missing.iter().find(|id| self.world.has_lost_vote(**id)) {
-            let commands = format!("kill {0}; removenode {0} --force", self.world.label(id));
-            advice("remove the voter that lost its log: no leader can restore its vote", &commands)
-        } else if let Some(&paused) = missing.first() {
-            advice("resume the paused voters", &format!("resume {}", self.world.label(paused)))
-        } else if let Some(&id) = stopped {
-            let room = if self.world.check_room().is_err() { "free some space, then " } else { "" };
-            reopen(&format!("{room}restart the voters whose logs have stopped"), &self.world.label(id))
-        } else if self.world.faults().is_empty() {
-            advice("advance until a leader is elected", "advance 5s")
-        } else {
-            advice("heal the network, and wait for an election", "heal; advance 5s")
+            others: others.into_iter().map(|(id, agent)| leader_view(&self.world, id, agent)).collect(),
+            absence: leader.is_none().then(|| self.changes.no_leader_reason(&self.world)),
         }
     }
 
@@ -108,10 +52,10 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        let only = seen_by.map(|label| self.find_observer(label)).transpose()?;
+        let only = seen_by.map(|label| find_observer(&self.world, label)).transpose()?;
         let observers: Vec<_> = match only {
             Some(only) => vec![only],
-            None => self.observers().collect(),
+            None => observers(&self.world).collect(),
         };
 
         let mut rows = BTreeMap::new();
@@ -134,7 +78,7 @@ impl Cluster {
 
         Ok(MembersReport {
             members: rows.into_values().collect(),
-            leaders: observers.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
+            leaders: observers.into_iter().map(|(id, agent)| leader_view(&self.world, id, agent)).collect(),
             seen_by: seen_by.map(str::to_owned),
             notes,
         })
@@ -146,7 +90,7 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let (observer, agent) = self.find_observer(label)?;
+        let (observer, agent) = find_observer(&self.world, label)?;
         let topology = self.world.topology_at(observer).unwrap_or_else(|| self.world.empty_topology());
         let views = agent.view(self.world.monotonic());
         let shares = shares(topology.ring(), usize::MAX);
@@ -173,19 +117,19 @@ impl Cluster {
         members.sort_by(|one, other| one.id.cmp(&other.id));
         Ok(members)
     }
+}
 
-    /// Returns the nodes that can be asked.
-    fn observers(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
-        self.world.agents().filter(|(id, _)| !self.world.faults.is_paused(*id))
-    }
+/// Returns the nodes that can be asked.
+fn observers(world: &World) -> impl Iterator<Item = (NodeId, &Agent)> {
+    world.agents().filter(|(id, _)| !world.faults.is_paused(*id))
+}
 
-    fn find_observer(&self, label: &str) -> Result<(NodeId, &Agent), Error> {
-        let id = self.world.find_running(label)?;
-        self.observers().find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
-    }
+fn find_observer<'a>(world: &'a World, label: &str) -> Result<(NodeId, &'a Agent), Error> {
+    let id = world.find_running(label)?;
+    observers(world).find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
+}
 
-    fn leader_view(&self, id: NodeId, agent: &Agent) -> LeaderView {
-        let leader = agent.leader().map(|leader| self.world.label(leader));
-        LeaderView { node: self.world.label(id), leader, term: agent.election().term() }
-    }
+fn leader_view(world: &World, id: NodeId, agent: &Agent) -> LeaderView {
+    let leader = agent.leader().map(|leader| world.label(leader));
+    LeaderView { node: world.label(id), leader, term: agent.election().term() }
 }

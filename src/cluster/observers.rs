@@ -1,6 +1,6 @@
 //! The readers of the world's [observations](super::world::observation).
 
-use super::check::checkers::Checkers;
+use super::check::Checkers;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
 use super::record::trace::Trace;

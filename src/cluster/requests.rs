@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 
 use super::Cluster;
+use super::check::ack_history::{loss_reports, write_summary};
+use super::world::World;
 use super::world::clients::{OpStatus, PendingClient};
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
-use crate::api::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
+use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
-use crate::types::{ErrorCode, Key, Level, LimitError, NodeId, Time};
+use crate::types::{Key, Level, LimitError, NodeId, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -104,7 +106,7 @@ impl Cluster {
         let is_write = !matches!(op, ClientOp::Get);
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
-        let coordinator = self.choose_coordinator(&key, is_write, level, options.via.as_deref());
+        let coordinator = choose_coordinator(&self.world, &key, is_write, level, options.via.as_deref());
 
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
         if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
@@ -141,33 +143,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
-    /// known to hang comes last.
-    fn choose_coordinator(&self, key: &Key, is_write: bool, level: Level, via: Option<&str>) -> Result<NodeId, Error> {
-        if self.world.clients.open.len() >= MAX_IN_FLIGHT {
-            return Err(Error::Busy { in_flight: self.world.clients.open.len() });
-        }
-        if is_write {
-            self.world.check_room()?;
-        }
-        if let Some(label) = via {
-            return self.world.find_coordinator(label);
-        }
-
-        let replicas = self.world.topology.replicas(key.token()).as_slice();
-        let serving = || replicas.iter().filter(|id| self.world.nodes.get(id).is_some_and(|host| host.is_serving()));
-        match serving().find(|id| !self.world.is_known_to_hang(**id)).or_else(|| serving().next()) {
-            Some(first) => Ok(*first),
-            None if replicas.is_empty() => Err(Error::NoNodes),
-            None => {
-                let missing =
-                    replicas.iter().map(|&id| (self.world.label(id), self.why_silent(id, None, "down".into())));
-                let needed = level.need(replicas.len());
-                Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
-            }
-        }
-    }
-
     /// Gives a request to its coordinator, unless the client has given up.
     pub(super) fn on_client_request(&mut self, id: OperationId) {
         let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator) else { return };
@@ -198,7 +173,8 @@ impl Cluster {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let replicas = answer.planned.replicas.as_slice();
                 let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
-                let reasons = silent.map(|id| (id, self.why_silent(id, Some(node), self.log_state(id).into())));
+                let reasons =
+                    silent.map(|id| (id, why_silent(&self.world, id, Some(node), self.world.log_state(id).into())));
                 // The reason is empty if nothing is known to be wrong. Such a replica may just be late.
                 let unreachable =
                     reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.world.label(id), why));
@@ -218,7 +194,7 @@ impl Cluster {
             Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
-                Err(outcome::error(failed, attempt, node, &CoordinatorFacts { cluster: self, coordinator: node }))
+                Err(outcome::error(failed, attempt, node, &CoordinatorFacts { world: &self.world, coordinator: node }))
             }
         };
         self.finish(answer.operation, report);
@@ -244,7 +220,7 @@ impl Cluster {
 
         let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
         let missed = missed.map(|write| MissedWrite {
-            write: self.world.write_summary(write),
+            write: write_summary(&self.world, write),
             before: started.since(write.acknowledged),
         });
 
@@ -258,7 +234,7 @@ impl Cluster {
             expires: entry.and_then(|entry| entry.expires),
             repaired: self.world.labels_of(repaired.as_slice()),
             missed,
-            lost: self.world.lost_writes(lost.iter()),
+            lost: loss_reports(&self.world, lost.iter()),
             took: self.world.now.since(started),
         }))
     }
@@ -306,44 +282,72 @@ impl Cluster {
         // This may have been the last client of a node that has left the ring.
         self.finish_retirement();
     }
-
-    /// Describes why the log of a node takes no writes. The text is empty if it takes them.
-    pub(super) fn log_state(&self, id: NodeId) -> &'static str {
-        match self.world.log_error(id) {
-            Some(error) if error.code() == ErrorCode::DiskFull => "read-only, its disk is full",
-            Some(_) => FLUSH_FAILED,
-            None => "",
-        }
-    }
-
-    /// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.
-    fn why_silent(&self, id: NodeId, coordinator: Option<NodeId>, otherwise: Cow<'static, str>) -> Cow<'static, str> {
-        let cut_off = coordinator.filter(|from| self.world.are_partitioned(*from, id));
-        match self.world.nodes.get(&id) {
-            Some(host) if host.process.is_none() => "down".into(),
-            Some(host) if !host.is_serving() => "starting".into(),
-            Some(_) if self.world.faults.is_paused(id) => "paused".into(),
-            _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", self.world.label(from)).into()),
-        }
-    }
 }
 
 /// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
 struct CoordinatorFacts<'a> {
-    cluster: &'a Cluster,
+    world: &'a World,
     coordinator: NodeId,
 }
 
 impl NodeFacts for CoordinatorFacts<'_> {
     fn name(&self, node: NodeId) -> String {
-        self.cluster.world.label(node)
+        self.world.label(node)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.cluster.world.is_believed_alive(self.coordinator, node)
+        self.world.is_believed_alive(self.coordinator, node)
     }
 
     fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
-        self.cluster.why_silent(node, Some(self.coordinator), known)
+        why_silent(self.world, node, Some(self.coordinator), known)
+    }
+}
+
+/// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
+/// known to hang comes last.
+fn choose_coordinator(
+    world: &World,
+    key: &Key,
+    is_write: bool,
+    level: Level,
+    via: Option<&str>,
+) -> Result<NodeId, Error> {
+    if world.clients.open.len() >= MAX_IN_FLIGHT {
+        return Err(Error::Busy { in_flight: world.clients.open.len() });
+    }
+    if is_write {
+        world.check_room()?;
+    }
+    if let Some(label) = via {
+        return world.find_coordinator(label);
+    }
+
+    let replicas = world.topology.replicas(key.token()).as_slice();
+    let serving = || replicas.iter().filter(|id| world.nodes.get(id).is_some_and(|host| host.is_serving()));
+    match serving().find(|id| !world.is_known_to_hang(**id)).or_else(|| serving().next()) {
+        Some(first) => Ok(*first),
+        None if replicas.is_empty() => Err(Error::NoNodes),
+        None => {
+            let missing = replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None, "down".into())));
+            let needed = level.need(replicas.len());
+            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
+        }
+    }
+}
+
+/// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.
+fn why_silent(
+    world: &World,
+    id: NodeId,
+    coordinator: Option<NodeId>,
+    otherwise: Cow<'static, str>,
+) -> Cow<'static, str> {
+    let cut_off = coordinator.filter(|from| world.are_partitioned(*from, id));
+    match world.nodes.get(&id) {
+        Some(host) if host.process.is_none() => "down".into(),
+        Some(host) if !host.is_serving() => "starting".into(),
+        Some(_) if world.faults.is_paused(id) => "paused".into(),
+        _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", world.label(from)).into()),
     }
 }

@@ -31,6 +31,7 @@ use self::queue::EventQueue;
 use self::transport::RequestDelays;
 use super::ClusterConfig;
 use crate::api::Error;
+use crate::api::error::outcome::FLUSH_FAILED;
 use crate::api::latency::Latency;
 use crate::api::recording::Label;
 use crate::node::{Now, Replica};
@@ -39,7 +40,7 @@ use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::storage::store::Store;
 use crate::types::rng::{Rng, RngStreams};
-use crate::types::{NodeId, Time, Version};
+use crate::types::{ErrorCode, NodeId, Time, Version};
 
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
 pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
@@ -280,5 +281,23 @@ impl World {
 
     pub(crate) fn shared_label(&self, node: NodeId) -> Label {
         self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
+    }
+
+    /// Describes why the log of a node takes no writes. The text is empty if it takes them.
+    pub(crate) fn log_state(&self, id: NodeId) -> &'static str {
+        match self.log_error(id) {
+            Some(error) if error.code() == ErrorCode::DiskFull => "read-only, its disk is full",
+            Some(_) => FLUSH_FAILED,
+            None => "",
+        }
+    }
+
+    pub(crate) fn has_event_by(&self, time: Time) -> bool {
+        self.queue.next_at().is_some_and(|at| at <= time)
+    }
+
+    /// Returns the time of the next event.
+    pub(crate) fn next_event_at(&self) -> Option<Time> {
+        self.queue.next_at()
     }
 }

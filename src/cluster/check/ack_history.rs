@@ -20,7 +20,7 @@ use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
 use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
-pub(in crate::cluster) use lost_writes::{HiddenWrite, HiddenWrites, TimedWrite, WriteStart};
+pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
 
 /// The history of all keys.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
 
+use super::Checkers;
 use super::ack_history::AckedWrite;
-use super::checkers::Checkers;
 use super::probes::Probe;
 use crate::api::Error;
 use crate::cluster::world::World;

@@ -1,120 +1,121 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use crate::cluster::check::rules::shown;
-use crate::cluster::{Cluster, World};
+use super::observer::believed;
+use super::rules::shown;
+use crate::cluster::world::World;
 use crate::ring::topology::TopologyRecord;
 use crate::storage::store::Store;
 use crate::types::{Entry, Key, NodeId, TokenRange, Version};
 
-impl Cluster {
-    /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
-    /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
-    pub fn unfinished_work(&self, absent: &[String]) -> Option<String> {
-        let members = self.world.topology.record().members.iter();
-        let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
-        let present: Vec<NodeId> = present.map(|member| member.id).collect();
-        if self.world.ring_members().is_empty() {
-            // The last node has left, so there is nobody to elect.
-            return None;
-        }
-        if !self.world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
-            return Some("there is no leader".to_owned());
-        }
-        if self.world.topology.stage().is_some() || (absent.is_empty() && !self.has_no_change()) {
-            return Some("a ring change has not finished".to_owned());
-        }
-
-        let work =
-            |node| self.world.work_of(node, &present, absent).map(|work| format!("{} {work}", self.world.label(node)));
-        let nodes = || present.iter().copied();
-        nodes().find_map(work).or_else(|| nodes().find_map(|node| self.world.difference(node, &present)))
+/// Describes the first thing that background work has yet to do without the `absent` nodes.
+pub fn unfinished_work(world: &World, is_changing: bool, absent: &[String]) -> Option<String> {
+    let members = world.topology.record().members.iter();
+    let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
+    let present: Vec<NodeId> = present.map(|member| member.id).collect();
+    if world.ring_members().is_empty() {
+        // The last node has left, so there is nobody to elect.
+        return None;
     }
+    if !world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
+        return Some("there is no leader".to_owned());
+    }
+    if world.topology.stage().is_some() || (absent.is_empty() && is_changing) {
+        return Some("a ring change has not finished".to_owned());
+    }
+
+    let work = |node| work_of(world, node, &present, absent).map(|work| format!("{} {work}", world.label(node)));
+    let nodes = || present.iter().copied();
+    nodes().find_map(work).or_else(|| nodes().find_map(|node| difference(world, node, &present)))
 }
 
-impl World {
-    /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
-    /// topology that one of them may still use.
-    pub fn has_quorum_without(&self, absent: &[String]) -> bool {
-        let is_present = |node: &&NodeId| !absent.contains(&self.label(**node)) && !self.is_down(**node);
-        let can_elect =
-            |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
-        let has_quorum = |record: &TopologyRecord| {
-            // A ring with few members has fewer replicas than configured. During a change, the smaller ring counts.
-            let next = record.change.as_ref().map_or(usize::MAX, |(_, members)| members.len());
-            let copies = usize::from(record.copies).min(record.members.len()).min(next);
-            // In the worst case, all absent nodes are replicas of one key.
-            2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
+/// Returns true if all nodes that are up have the same view of the membership.
+pub(crate) fn is_agreed(world: &World) -> bool {
+    let mut views = world.agents().map(|(_, agent)| believed(agent, world.monotonic()));
+    views.next().is_none_or(|first| views.all(|view| view == first))
+}
+
+/// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
+/// topology that one of them may still use.
+pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
+    let is_present = |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
+    let can_elect =
+        |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
+    let has_quorum = |record: &TopologyRecord| {
+        // A ring with few members has fewer replicas than configured. During a change, the smaller ring counts.
+        let next = record.change.as_ref().map_or(usize::MAX, |(_, members)| members.len());
+        let copies = usize::from(record.copies).min(record.members.len()).min(next);
+        // In the worst case, all absent nodes are replicas of one key.
+        2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
+    };
+
+    let known = world.agents().map(|(_, agent)| agent.election().committed().epoch()).min().unwrap_or_default();
+    let accepted = world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+    let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
+    has_quorum(world.topology.record())
+        && world.agents().all(|(_, agent)| !agent.election().has_lost_vote())
+        // A witness may tell it at any time, and then it stops serving.
+        && world.nodes.values().all(|host| !host.has_lost_unnoticed)
+        && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
+}
+
+fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<&'static str> {
+    let Some(process) = world.process(node) else { return Some("is down") };
+    let replica = process.replica();
+    let rules = [
+        (replica.topology_epoch() != world.topology.epoch(), "does not know the ring"),
+        (present.iter().any(|other| !world.is_believed_alive(node, *other)), "considers a live node dead"),
+        (replica.is_recovering() && absent.is_empty(), "has not been restored"),
+        (replica.has_foreign_data(), "has not handed over keys it does not own"),
+        (process.node.tasks().len() > 0, "has an unfinished operation"),
+        (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
+        (world.nodes.get(&node).is_some_and(|host| host.slow_until > world.now), "has an unfinished commit"),
+    ];
+    let broken = rules.into_iter().find_map(|(is_broken, what)| is_broken.then_some(what));
+    broken.or_else(|| is_log_too_long(world, node, replica.store()).then_some("has not merged its log"))
+}
+
+/// Returns true if more than half of a log is garbage, apart from its youngest segments.
+fn is_log_too_long(world: &World, node: NodeId, store: &Store) -> bool {
+    let bytes = store.stats().log_bytes;
+    let young = YOUNG_SEGMENTS * u64::from(world.config.segment_bytes);
+    let live = || {
+        let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.value.map_or(0, |value| value.len());
+        let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
+        // A floor may have been written once for each range of the ring.
+        let floors = store.floors(&[TokenRange::ALL]).len();
+        let ranges = world.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
+        (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
+    };
+    // `live` reads the whole store, which the first comparison avoids for a short log.
+    bytes > young && bytes > young + 2 * live()
+}
+
+/// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
+fn has_future_floor(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    let floor = world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
+    floor.is_some_and(|floor| world.nodes.keys().any(|node| floor.time > world.now_at(*node)))
+}
+
+/// Describes an entry of `node` that differs on another replica: in version, value or expiry.
+fn difference(world: &World, node: NodeId, present: &[NodeId]) -> Option<String> {
+    all_entries(world.store(node)?).find_map(|(key, entry)| {
+        let differs = |other: &&NodeId| match world.store(**other).and_then(|store| store.peek(&key).ok()?) {
+            // Each replica turns an expired value into a tombstone in its own time.
+            Some(held) if held.version == entry.version && held.value.is_none() != entry.value.is_none() => {
+                held.visible(world.latest_clock()).or(entry.visible(world.latest_clock())).is_some()
+            }
+            Some(held) => held != entry,
+            // A replica that has missed a floor from the future keeps its tombstones until that time has come. A repair
+            // drops its values at once.
+            None if entry.value.is_none() && has_future_floor(world, **other, &key, entry.version) => false,
+            // Only a repair with all nodes lets every replica drop what is deleted or has expired.
+            None => entry.visible(world.now).is_some() || present.len() == world.nodes.len(),
         };
 
-        let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).min().unwrap_or_default();
-        let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
-        let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
-        has_quorum(self.topology.record())
-            && self.agents().all(|(_, agent)| !agent.election().has_lost_vote())
-            // A witness may tell it at any time, and then it stops serving.
-            && self.nodes.values().all(|host| !host.has_lost_unnoticed)
-            && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
-    }
-
-    fn work_of(&self, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<&'static str> {
-        let Some(process) = self.process(node) else { return Some("is down") };
-        let replica = process.replica();
-        let rules = [
-            (replica.topology_epoch() != self.topology.epoch(), "does not know the ring"),
-            (present.iter().any(|other| !self.is_believed_alive(node, *other)), "considers a live node dead"),
-            (replica.is_recovering() && absent.is_empty(), "has not been restored"),
-            (replica.has_foreign_data(), "has not handed over keys it does not own"),
-            (process.node.tasks().len() > 0, "has an unfinished operation"),
-            (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
-            (self.nodes.get(&node).is_some_and(|host| host.slow_until > self.now), "has an unfinished commit"),
-        ];
-        let broken = rules.into_iter().find_map(|(is_broken, what)| is_broken.then_some(what));
-        broken.or_else(|| self.is_log_too_long(node, replica.store()).then_some("has not merged its log"))
-    }
-
-    /// Returns true if more than half of a log is garbage, apart from its youngest segments.
-    fn is_log_too_long(&self, node: NodeId, store: &Store) -> bool {
-        let bytes = store.stats().log_bytes;
-        let young = YOUNG_SEGMENTS * u64::from(self.config.segment_bytes);
-        let live = || {
-            let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.value.map_or(0, |value| value.len());
-            let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
-            // A floor may have been written once for each range of the ring.
-            let floors = store.floors(&[TokenRange::ALL]).len();
-            let ranges = self.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
-            (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
-        };
-        // `live` reads the whole store, which the first comparison avoids for a short log.
-        bytes > young && bytes > young + 2 * live()
-    }
-
-    /// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
-    fn has_future_floor(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        let floor = self.process(node).and_then(|process| process.replica().knows_deleted(key, version));
-        floor.is_some_and(|floor| self.nodes.keys().any(|node| floor.time > self.now_at(*node)))
-    }
-
-    /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
-    fn difference(&self, node: NodeId, present: &[NodeId]) -> Option<String> {
-        all_entries(self.store(node)?).find_map(|(key, entry)| {
-            let differs = |other: &&NodeId| match self.store(**other).and_then(|store| store.peek(&key).ok()?) {
-                // Each replica turns an expired value into a tombstone in its own time.
-                Some(held) if held.version == entry.version && held.value.is_none() != entry.value.is_none() => {
-                    held.visible(self.latest_clock()).or(entry.visible(self.latest_clock())).is_some()
-                }
-                Some(held) => held != entry,
-                // A replica that has missed a floor from the future keeps its tombstones until that time has come. A repair
-                // drops its values at once.
-                None if entry.value.is_none() && self.has_future_floor(**other, &key, entry.version) => false,
-                // Only a repair with all nodes lets every replica drop what is deleted or has expired.
-                None => entry.visible(self.now).is_some() || present.len() == self.nodes.len(),
-            };
-
-            let replicas = self.topology.replicas(key.token()).as_slice().iter();
-            let other = replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
-            Some(format!("{} and {} differ in {}", self.label(node), self.label(*other), shown(&key)))
-        })
-    }
+        let replicas = world.topology.replicas(key.token()).as_slice().iter();
+        let other = replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
+        Some(format!("{} and {} differ in {}", world.label(node), world.label(*other), shown(&key)))
+    })
 }
 
 /// Returns the entries of a store; none if it cannot be read.

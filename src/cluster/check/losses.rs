@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Checkers;
 use super::ack_history::UnsyncedLoss;
-use super::checkers::Checkers;
+use super::disks::incarnation_on_disk;
 use super::rules::asked;
 use crate::cluster::world::World;
 use crate::cluster::world::observation::Crash;
@@ -83,7 +84,7 @@ impl Checkers {
 
     /// Saves and returns the incarnation on a disk that is about to lose it.
     fn keep_incarnation(&mut self, world: &World, node: NodeId) -> u64 {
-        let incarnation = world.incarnation_on_disk(node).unwrap_or_default();
+        let incarnation = incarnation_on_disk(world, node).unwrap_or_default();
         let highest = self.had_incarnations.entry(node).or_default();
         *highest = incarnation.max(*highest);
         incarnation

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::Checkers;
 use super::ack_history::WriteStart;
-use super::checkers::Checkers;
-use super::observer::StateBefore;
 use super::observer::values::IncomingVersion;
+use super::observer::{StateBefore, involves_agent};
 use super::probes::Probe;
 use crate::api::Error;
 use crate::cluster::OPERATOR;
@@ -142,7 +142,7 @@ impl Checkers {
             return;
         }
         self.event.node = event.node();
-        self.event.involves_agent = world.involves_agent(event);
+        self.event.involves_agent = involves_agent(world, event);
 
         // The probe looks for tombstones that maintenance purges, so they are counted only if maintenance is due.
         if let SimEvent::Timer { node, .. } = *event

@@ -12,16 +12,17 @@ use std::collections::BTreeMap;
 
 use self::availability::Impairments;
 use self::durability::Confirmations;
-use super::checkers::Checkers;
+use super::Checkers;
+use super::disks::{incarnation_on_disk, promises_on_disk};
 use super::probes::Probe;
 use super::rules::Finding;
 use super::rules::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
 use super::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
 use super::rules::moves::RebalanceChecker;
 use crate::api::latency::Latency;
+use crate::cluster::OPERATOR;
 use crate::cluster::world::World;
 use crate::cluster::world::event::SimEvent;
-use crate::cluster::{Cluster, OPERATOR};
 use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
@@ -62,39 +63,6 @@ pub(in crate::cluster) enum StateBefore {
 
 /// All that gossip can change (view, leader and term), and the number of dropped messages.
 type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
-
-#[doc(hidden)]
-impl Cluster {
-    /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
-    ///
-    /// It changes nothing in the run, but it is slow: use it on small clusters.
-    pub fn watch(&mut self, on: bool) {
-        self.observers.checkers.observer = on.then(|| {
-            let mut observer = Box::<Observer>::default();
-            observer.moves.insert(self.world.topology.record());
-            for &node in self.world.nodes.keys() {
-                observer.elections.first_term = observer.elections.first_term.max(self.world.term_of(node));
-                // The observer has not seen how the node got its present versions.
-                let confirmations = observer.confirmed.entry(node).or_default();
-                for (key, version) in &self.world.versions_at(node) {
-                    confirmations.on_held(key, Some(*version));
-                }
-            }
-            observer
-        });
-        self.observers.checkers.on_faults_changed(&self.world);
-    }
-
-    /// Returns the first violation that was found as it happened, with its time.
-    pub fn first_violation(&self) -> Option<&(Time, String)> {
-        self.observers.checkers.violations.0.first()
-    }
-
-    /// Returns true if the observer is on.
-    pub fn is_watched(&self) -> bool {
-        self.observers.checkers.observer.is_some()
-    }
-}
 
 impl Checkers {
     /// Checks a message that is given to the network.
@@ -193,9 +161,9 @@ impl Checkers {
             return;
         }
 
-        let electing = world.electing();
+        let electing = electing(world);
         if !electing.is_empty() {
-            self.violations.report(world, check_elected(electing, world.leaders().count()));
+            self.violations.report(world, check_elected(electing, leaders(world).count()));
         }
 
         let Some(agent) = world.agent(node) else { return };
@@ -208,13 +176,31 @@ impl Checkers {
             observer.checked_views.insert(node, (world.now, epoch, view));
         }
     }
+
+    /// Turns the observer on or off.
+    pub fn watch(&mut self, world: &World, on: bool) {
+        self.observer = on.then(|| {
+            let mut observer = Box::<Observer>::default();
+            observer.moves.insert(world.topology.record());
+            for &node in world.nodes.keys() {
+                observer.elections.first_term = observer.elections.first_term.max(world.term_of(node));
+                // The observer has not seen how the node got its present versions.
+                let confirmations = observer.confirmed.entry(node).or_default();
+                for (key, version) in &world.versions_at(node) {
+                    confirmations.on_held(key, Some(*version));
+                }
+            }
+            observer
+        });
+        self.on_faults_changed(world);
+    }
 }
 
 impl Observer {
     /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
     fn check_promise(&mut self, world: &World, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
         let from = sent.from;
-        let on_disk = || world.promises_on_disk(from);
+        let on_disk = || promises_on_disk(world, from);
         Some(match *message {
             ElectionMessage::VoteAnswer { term, granted: true } => {
                 self.elections.on_vote(from, sent.to, term, on_disk()?)
@@ -256,15 +242,18 @@ impl Observer {
     fn check_beliefs(&mut self, world: &World, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
         for &MemberBelief { node, incarnation, .. } in view {
             if incarnation > self.memberships.durable(node) {
-                self.memberships.on_disk(node, world.incarnation_on_disk(node).unwrap_or_default());
+                self.memberships.on_disk(node, incarnation_on_disk(world, node).unwrap_or_default());
             }
         }
 
         let adopted = world.topology_at(owner);
         let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
-        let is_well = |node| world.is_well(owner, node);
-        let is_gone = |node| world.is_gone(owner, node);
-        self.memberships.on_view(owner, view, &GroundTruth { is_removed, is_well, is_gone })
+        let truth = GroundTruth {
+            is_removed,
+            is_well: |node| is_well(world, owner, node),
+            is_gone: |node| is_gone(world, owner, node),
+        };
+        self.memberships.on_view(owner, view, &truth)
     }
 
     /// RING-7: checks that a node adopts only committed topologies.
@@ -279,78 +268,76 @@ impl Observer {
     }
 }
 
-impl World {
-    /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
-    pub(in crate::cluster) fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
-        let is_long_ago = |since| self.has_passed(since, self.belief_bound());
-        let is_well = |node| {
-            let started = self.process(node).map(|process| process.started);
-            started.is_some_and(is_long_ago) && self.is_readable(node) && self.faults.is_healthy(node)
-        };
-        self.network_sound_since().is_some_and(is_long_ago) && is_well(observer) && is_well(node)
+/// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
+pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId) -> bool {
+    let is_long_ago = |since| world.has_passed(since, belief_bound(world));
+    let is_running = |node| {
+        let started = world.process(node).map(|process| process.started);
+        started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_healthy(node)
+    };
+    world.network_sound_since().is_some_and(is_long_ago) && is_running(observer) && is_running(node)
+}
+
+/// MEM-1: returns true if `node` has been down, without other faults, for long enough that `observer` must know.
+pub(in crate::cluster) fn is_gone(world: &World, observer: NodeId, node: NodeId) -> bool {
+    let is_down = world.nodes.get(&node).is_some_and(|host| host.process.is_none());
+    // A node outside the ring gets no gossip.
+    let can_hear = || world.topology.label(observer).is_some() && !world.is_down(observer);
+    is_down && can_hear() && is_calm_for(world, belief_bound(world))
+}
+
+/// ELECT-3: returns the voters if they must have a leader by now, else none.
+///
+/// They need time, and a majority: also by each topology that a node has accepted and none knows to be committed.
+pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
+    if !is_calm_for(world, ELECTION_BOUND) {
+        return &[];
     }
 
-    /// MEM-1: returns true if `node` has been down, without other faults, for long enough that `observer` must know.
-    pub(in crate::cluster) fn is_gone(&self, observer: NodeId, node: NodeId) -> bool {
-        let is_down = self.nodes.get(&node).is_some_and(|host| host.process.is_none());
-        // A node outside the ring gets no gossip.
-        let can_hear = || self.topology.label(observer).is_some() && !self.is_down(observer);
-        is_down && can_hear() && self.is_calm_for(self.belief_bound())
+    // A node that has lost its log does not know that it votes until it hears so.
+    let knows = |voter: &NodeId| world.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
+    let can_elect =
+        |voters: &[NodeId]| voters.is_empty() || (world.missing_of(voters).is_empty() && voters.iter().all(knows));
+
+    let committed = world.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
+    let accepted = world.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+    let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
+    // A leader may crash before any node has noted its commit. Then the former voters are needed once more.
+    let mut other_voters = open.flat_map(|open| [&open.topology.record().voters[..], &open.former[..]]);
+    let voters = &world.topology.record().voters;
+    if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
+}
+
+/// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
+fn is_calm_for(world: &World, bound: Time) -> bool {
+    let config = &world.config;
+    let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
+    let is_sound = world.faults.are_off() && world.running().all(|(node, ..)| world.is_readable(node));
+    if !is_default || !is_sound {
+        return false;
     }
+    let Some(since) = world.network_sound_since() else { return false };
+    world.has_passed(since.max(world.faults.last_disruption), bound)
+}
 
-    /// ELECT-3: returns the voters if they must have a leader by now, else none.
-    ///
-    /// They need time, and a majority: also by each topology that a node has accepted and none knows to be committed.
-    pub(in crate::cluster) fn electing(&self) -> &[NodeId] {
-        if !self.is_calm_for(ELECTION_BOUND) {
-            return &[];
-        }
+/// Returns the time in which all views learn of a death, or of a return.
+pub(in crate::cluster) fn belief_bound(world: &World) -> Time {
+    let options = AgentOptions::default().membership;
+    options.detection_bound(world.nodes.len()).plus(options.healing_bound(world.nodes.len()))
+}
 
-        // A node that has lost its log does not know that it votes until it hears so.
-        let knows = |voter: &NodeId| self.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
-        let can_elect =
-            |voters: &[NodeId]| voters.is_empty() || (self.missing_of(voters).is_empty() && voters.iter().all(knows));
+/// Returns the nodes that consider themselves leaders, each with its term.
+pub(in crate::cluster) fn leaders(world: &World) -> impl Iterator<Item = (NodeId, u64)> {
+    world.agents().filter(|(_, agent)| agent.election().is_leader()).map(|(node, _)| (node, world.term_of(node)))
+}
 
-        let committed = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
-        let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
-        let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
-        // A leader may crash before any node has noted its commit. Then the former voters are needed once more.
-        let mut other_voters = open.flat_map(|open| [&open.topology.record().voters[..], &open.former[..]]);
-        let voters = &self.topology.record().voters;
-        if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
-    }
-
-    /// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
-    fn is_calm_for(&self, bound: Time) -> bool {
-        let config = &self.config;
-        let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
-        let is_sound = self.faults.are_off() && self.running().all(|(node, ..)| self.is_readable(node));
-        if !is_default || !is_sound {
-            return false;
-        }
-        let Some(since) = self.network_sound_since() else { return false };
-        self.has_passed(since.max(self.faults.last_disruption), bound)
-    }
-
-    /// Returns the time in which all views learn of a death, or of a return.
-    pub(in crate::cluster) fn belief_bound(&self) -> Time {
-        let options = AgentOptions::default().membership;
-        options.detection_bound(self.nodes.len()).plus(options.healing_bound(self.nodes.len()))
-    }
-
-    /// Returns the nodes that consider themselves leaders, each with its term.
-    pub(in crate::cluster) fn leaders(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        self.agents().filter(|(_, agent)| agent.election().is_leader()).map(|(node, _)| (node, self.term_of(node)))
-    }
-
-    /// Returns true if `event`, which is about to be played, may change the state of an agent.
-    pub(in crate::cluster) fn involves_agent(&self, event: &SimEvent) -> bool {
-        match event {
-            SimEvent::Timer { node, .. } => self.agent(*node).is_some_and(|agent| agent.wake_at() <= self.monotonic()),
-            SimEvent::Committed { .. } => true,
-            SimEvent::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
-            _ => false,
-        }
+/// Returns true if `event`, which is about to be played, may change the state of an agent.
+pub(in crate::cluster) fn involves_agent(world: &World, event: &SimEvent) -> bool {
+    match event {
+        SimEvent::Timer { node, .. } => world.agent(*node).is_some_and(|agent| agent.wake_at() <= world.monotonic()),
+        SimEvent::Committed { .. } => true,
+        SimEvent::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
+        _ => false,
     }
 }
 
@@ -384,7 +371,7 @@ fn gossip_state(world: &World, agent: &Agent) -> GossipState {
     (beliefs, agent.membership().dropped())
 }
 
-/// The time after which an unchanged view is checked again. It is short beside [`World::belief_bound`].
+/// The time after which an unchanged view is checked again. It is short beside [`belief_bound`].
 const RECHECK_INTERVAL: Time = Time(50_000);
 
 #[cfg(test)]

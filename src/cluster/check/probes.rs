@@ -6,16 +6,12 @@
 //! Caveat: they count only what a run of the cluster shows. The tests of [`storage`](crate::storage) try a crash at each
 //! step of the disk.
 
-use std::collections::BTreeMap;
-
-use super::checkers::Checkers;
-use crate::cluster::Cluster;
+use super::Checkers;
 use crate::cluster::world::World;
 use crate::cluster::world::trap::{Trap, TrapEffect};
-use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::ring::topology::Stage;
-use crate::types::{Key, NodeId, Version, named_enum};
+use crate::types::{Key, NodeId, named_enum};
 
 named_enum! {
     /// A situation that the simulation has to reach.
@@ -87,25 +83,6 @@ named_enum! {
         QuorumAlone = "quorum recovered alone",
         /// Every log was damaged at once, and no key was lost.
         AllLogsDamaged = "all logs damaged",
-    }
-}
-
-#[doc(hidden)]
-impl Cluster {
-    /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
-    /// are left out.
-    pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(observer) = &self.observers.checkers.observer else { return BTreeMap::new() };
-        // The cluster counts these anyway, so they are not hit one by one.
-        let counted = [
-            (Probe::ReadRepair, self.observers.metrics.read_repairs),
-            (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
-            (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
-            (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),
-            (Probe::LostToSkew, self.observers.checkers.acks.lost_to_skew.count),
-            (Probe::StaleAtOne, self.observers.checkers.values.stale),
-        ];
-        counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
     }
 }
 

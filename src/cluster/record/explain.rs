@@ -4,14 +4,11 @@
 //! the details: `node3  suspect  node1 phi 8.1`.
 
 use super::digest::NO_OPERATION;
-use super::trace::{REPAIRED, TAKEN_OVER, TraceEvent};
+use super::trace::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
 use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
-use crate::cluster::Cluster;
+use crate::cluster::world::World;
 use crate::protocol::envelope::OperationId;
 use crate::types::{NodeId, Time};
-
-/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
-const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
 
 /// Every kind of event with its meaning, those of the control plane first.
 pub const EVENT_KINDS: [(&str, &str); 32] = [
@@ -49,107 +46,59 @@ pub const EVENT_KINDS: [(&str, &str); 32] = [
     ("upkeep", "does background work: syncing, expiry and merging"),
 ];
 
-impl Cluster {
-    /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
-    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
-        let node = node.map(|label| self.world.find(label)).transpose()?;
-        Ok(self.observers.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
-    }
-
-    /// Runs until the trace has `count` new events, and returns them.
-    ///
-    /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
-    pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
-        let before = self.observers.trace.total();
-        let until = self.world.now.plus(STEP_TIMEOUT);
-        while self.observers.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
-            self.step();
-        }
-        self.events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
-    }
-
-    fn event_report(&self, event: &TraceEvent) -> EventReport {
-        let peer = event.peer.map(|peer| self.world.label(peer));
-        // A leader's task is about the peer, which then is the subject of the sentence.
-        let is_task = event.kind == "change" && event.what != TAKEN_OVER;
-        let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
-        let what = (!event.what.is_empty()).then(|| event.what.to_owned());
-        let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
-        let peer = peer.map(|peer| match event.kind {
-            "send" | "duplicate" => format!("to {peer}"),
-            "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
-            "dead" => format!("{peer} was suspected and stayed silent"),
-            "refuted" => format!("{peer} is up after all,"),
-            "return" => format!("{peer} is up again,"),
-            "left" => format!("{peer} is leaving"),
-            "removed" => format!("{peer} is permanently removed"),
-            "hint" => format!("for {peer}"),
-            _ => peer,
-        });
-
-        let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
-        let node = event.node.map(|node| self.world.label(node));
-        EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
-    }
-
+impl Trace {
     /// Reconstructs the course of a finished operation from the trace.
     pub(crate) fn explain(
-        &mut self,
+        &self,
+        world: &World,
         id: OperationId,
         key: &[u8],
         started: Time,
         answer: Result<OpReport, Error>,
     ) -> Result<Explanation, Error> {
-        self.record(|recorder, _| recorder.on_explained(id));
-        let placement = self.world.locate(key)?;
-        let (coordinator, messages) = self.messages_of(id);
+        let placement = world.locate(key)?;
+        let (coordinator, messages) = self.messages_of(world, id);
 
         let was_skipped = |label: &&String| {
-            let is_dead = |(coordinator, node)| !self.world.is_believed_alive(coordinator, node);
+            let is_dead = |(coordinator, node)| !world.is_believed_alive(coordinator, node);
             let was_never_asked = messages.iter().all(|message| message.to != **label);
-            was_never_asked && coordinator.zip(self.world.find(label).ok()).is_some_and(is_dead)
+            was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
         };
-        let hints = self
-            .observers
-            .trace
-            .latest(usize::MAX, None, Some("hint"))
-            .into_iter()
-            .filter(|event| event.number == id.0);
+        let hints = self.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
         Ok(Explanation {
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
-            hinted: self.world.labels_of(hints.flat_map(|event| &event.peer)),
+            hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
-            levels: self.world.config.levels,
-            coordinator: coordinator.map_or_else(String::new, |node| self.world.label(node)),
+            levels: world.config.levels,
+            coordinator: coordinator.map_or_else(String::new, |node| world.label(node)),
             started,
-            took: self.world.now.since(started),
+            took: world.now.since(started),
             messages,
             answer,
         })
     }
 
     /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
-    pub(crate) fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
-        let starts = self.observers.trace.latest(usize::MAX, None, Some("start")).into_iter();
+    pub(crate) fn messages_about(&self, world: &World, key: &[u8]) -> Vec<TracedMessage> {
+        let starts = self.latest(usize::MAX, None, Some("start")).into_iter();
         let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
-        let mut messages: Vec<_> = starts.flat_map(|event| self.messages_of(OperationId(event.number)).1).collect();
+        let mut messages: Vec<_> =
+            starts.flat_map(|event| self.messages_of(world, OperationId(event.number)).1).collect();
         messages.sort_by_key(|message| message.sent);
         messages
     }
 
     /// Returns the coordinator of an operation, and its messages in the order of sending.
-    fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
+    fn messages_of(&self, world: &World, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
         let mut coordinator = None;
         let mut messages = Vec::new();
-        for event in
-            self.observers.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0)
-        {
+        for event in self.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
             let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
             let message = |from, to, end| TracedMessage {
                 sent: at,
                 end,
-                from: self.world.label(from),
-                to: self.world.label(to),
+                from: world.label(from),
+                to: world.label(to),
                 what,
                 version,
             };
@@ -159,8 +108,8 @@ impl Cluster {
                 ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
                 ("deliver" | "drop" | "cut", Some(peer)) => {
                     // The trace does not number messages, so this ends the oldest one in flight that matches.
-                    let from = self.world.label(peer);
-                    let to = self.world.label(node);
+                    let from = world.label(peer);
+                    let to = world.label(node);
                     let is_match = |sent: &TracedMessage| {
                         sent.from == from && sent.to == to && sent.what == what && sent.end == MessageEnd::InFlight
                     };
@@ -213,4 +162,28 @@ fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Optio
         ("fault", "partition: side" | "partition, one way: side") => number.to_string(),
         _ => return None,
     })
+}
+
+pub(in crate::cluster) fn event_report(world: &World, event: &TraceEvent) -> EventReport {
+    let peer = event.peer.map(|peer| world.label(peer));
+    // A leader's task is about the peer, which then is the subject of the sentence.
+    let is_task = event.kind == "change" && event.what != TAKEN_OVER;
+    let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
+    let what = (!event.what.is_empty()).then(|| event.what.to_owned());
+    let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
+    let peer = peer.map(|peer| match event.kind {
+        "send" | "duplicate" => format!("to {peer}"),
+        "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
+        "dead" => format!("{peer} was suspected and stayed silent"),
+        "refuted" => format!("{peer} is up after all,"),
+        "return" => format!("{peer} is up again,"),
+        "left" => format!("{peer} is leaving"),
+        "removed" => format!("{peer} is permanently removed"),
+        "hint" => format!("for {peer}"),
+        _ => peer,
+    });
+
+    let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
+    let node = event.node.map(|node| world.label(node));
+    EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
 }

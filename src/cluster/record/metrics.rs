@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use crate::api::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, RepairCounts, WriteSummary};
-use crate::cluster::Cluster;
-use crate::cluster::check::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
+use crate::api::{LossesReport, MetricsReport, NodeMetrics, OperationMetrics, RepairCounts};
+use crate::cluster::check::ack_history::{AckHistory, HiddenWrites, loss_reports};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::OpStatus;
 use crate::cluster::world::observation::{Observation, Sink};
@@ -126,6 +125,43 @@ impl Metrics {
     pub(in crate::cluster) fn sums(&self) -> [u64; 3] {
         std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
     }
+
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    pub(in crate::cluster) fn report(&self, world: &World, acks: &AckHistory) -> MetricsReport {
+        let of_kind = |kind| self.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
+        let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
+        for ((node, kind), stats) in &self.stats {
+            by_node.entry(*node).or_default().push(stats.report(kind.name()));
+        }
+
+        let label = |node| world.label(node);
+        let stores: Vec<_> = world.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let losses =
+            |all: &HiddenWrites| LossesReport { count: all.count, newest: loss_reports(world, all.newest.iter()) };
+        MetricsReport {
+            operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
+            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
+            in_flight: world.clients.counts().in_flight,
+            messages: world.network.counts(),
+            late_answers: self.late_answers,
+            read_repairs: self.read_repairs,
+            repairs: self.repairs,
+            hints: self.hint_counts(world),
+            lost_to_skew: losses(&acks.lost_to_skew),
+            lost_to_conflict: losses(&acks.lost_to_conflict),
+            cache_hits: stores.iter().map(|store| store.hits).sum(),
+            cache_misses: stores.iter().map(|store| store.misses).sum(),
+        }
+    }
+
+    /// Returns the hint counts of all processes, including those that have ended.
+    pub(in crate::cluster) fn hint_counts(&self, world: &World) -> HintCounts {
+        let mut counts = self.hints_of_gone.clone();
+        for (_, process) in world.processes() {
+            counts.add(&process.node.hints().counts());
+        }
+        counts
+    }
 }
 
 impl OpStats {
@@ -180,62 +216,4 @@ impl OpStats {
 #[expect(clippy::expect_used, reason = "three digits are a valid precision")]
 fn histogram() -> Histogram<u64> {
     Histogram::new(3).expect("a histogram of three digits")
-}
-
-impl Cluster {
-    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
-    pub fn metrics(&self) -> MetricsReport {
-        let metrics = &self.observers.metrics;
-        let of_kind = |kind| metrics.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
-        let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
-        for ((node, kind), stats) in &metrics.stats {
-            by_node.entry(*node).or_default().push(stats.report(kind.name()));
-        }
-
-        let label = |node| self.world.label(node);
-        let stores: Vec<_> = self.world.processes().map(|(_, process)| process.replica().store().stats()).collect();
-        let losses =
-            |all: &HiddenWrites| LossesReport { count: all.count, newest: self.world.lost_writes(all.newest.iter()) };
-        MetricsReport {
-            operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
-            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
-            in_flight: self.world.clients.counts().in_flight,
-            messages: self.world.network.counts(),
-            late_answers: metrics.late_answers,
-            read_repairs: metrics.read_repairs,
-            repairs: self.observers.metrics.repairs,
-            hints: self.hint_counts(),
-            lost_to_skew: losses(&self.observers.checkers.acks.lost_to_skew),
-            lost_to_conflict: losses(&self.observers.checkers.acks.lost_to_conflict),
-            cache_hits: stores.iter().map(|store| store.hits).sum(),
-            cache_misses: stores.iter().map(|store| store.misses).sum(),
-        }
-    }
-
-    /// Returns the hint counts of all processes, including those that have ended.
-    pub(in crate::cluster) fn hint_counts(&self) -> HintCounts {
-        let mut counts = self.observers.metrics.hints_of_gone.clone();
-        for (_, process) in self.world.processes() {
-            counts.add(&process.node.hints().counts());
-        }
-        counts
-    }
-}
-
-impl World {
-    pub(in crate::cluster) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
-        let report = |loss: &HiddenWrite| {
-            let lost = self.write_summary(&loss.lost);
-            let winner = self.write_summary(&loss.winner);
-            LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
-        };
-        losses.map(report).collect()
-    }
-
-    pub(in crate::cluster) fn write_summary(&self, write: &TimedWrite) -> WriteSummary {
-        let value = write.value.as_ref().map(|value| value.to_vec());
-        let version = write.version;
-        let through = self.label(version.coordinator);
-        WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
-    }
 }

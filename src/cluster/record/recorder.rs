@@ -6,9 +6,10 @@
 
 mod keys;
 mod logs;
-mod state;
+pub(in crate::cluster) mod state;
 mod tape;
 mod traffic;
+mod transcript;
 
 use std::collections::VecDeque;
 
@@ -21,12 +22,11 @@ use crate::api::recording::{
     Activity, AsText, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, TimedEvent,
 };
 use crate::api::{Error, OpReport, WriteSummary};
-use crate::cluster::check::ack_history::AckHistory;
+use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::{OpStatus, PendingClient};
 use crate::cluster::world::event::SimEvent;
 use crate::cluster::world::observation::{Crash, LossCause, Observation};
-use crate::cluster::{Cluster, push_bounded};
 use crate::node::{ClientOp, NodeEvent};
 use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
@@ -60,87 +60,35 @@ pub(in crate::cluster) struct Recorder {
     losses: [u64; 2],
 }
 
-#[doc(hidden)]
-impl Cluster {
-    /// Starts to record.
-    pub fn start_recording(&mut self) {
-        self.observers.recorder = Some(Box::new(Recorder {
-            is_state_stale: true,
-            earlier_messages: self.world.last_message,
-            ..Recorder::default()
-        }));
-        self.record(Recorder::between_commands);
+impl Recorder {
+    /// Begins a recording with the present state.
+    pub fn new(world: &World) -> Recorder {
+        let mut recorder =
+            Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
+        recorder.between_commands(world);
+        recorder
     }
 
-    /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
-    pub fn recording(&self, title: &str) -> Recording {
-        let mut events = Vec::new();
-        let mut only_counted = 0;
-        if let Some(Recorder { transcript, tape, typed, .. }) = self.observers.recorder.as_deref() {
-            events.extend(transcript.iter().map(|(_, event)| event.clone()));
-            events.extend(tape.events(self.world.now).chain(typed.events.iter().cloned()));
-            only_counted = tape.only_counted();
-        }
+    /// Returns the recording so far.
+    pub fn recording(&self, world: &World, title: &str, event_hash: u64) -> Recording {
+        let mut events: Vec<TimedEvent> = self.transcript.iter().map(|(_, event)| event.clone()).collect();
+        events.extend(self.tape.events(world.now).chain(self.typed.events.iter().cloned()));
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
 
-        let seed = Some(self.world.config.seed.to_string());
-        let event_hash = Some(format!("{:016x}", self.event_hash()));
-        let header =
-            RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.world.now, only_counted };
+        let header = RecordingHeader {
+            title: title.to_owned(),
+            seed: Some(world.config.seed.to_string()),
+            event_hash: Some(format!("{event_hash:016x}")),
+            virtual_us: world.now,
+            only_counted: self.tape.only_counted(),
+        };
         Recording { header, events }
     }
 
-    /// Returns the counts of everything since the recording began.
     pub fn activity(&self) -> Activity {
-        self.observers.recorder.as_ref().map(|recorder| recorder.tape.totals()).unwrap_or_default()
+        self.tape.totals()
     }
 
-    /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
-    pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
-        let position = self.transcript_position() + 1;
-        self.record(|recorder, world| {
-            recorder.between_commands(world);
-            let event = TimedEvent { virtual_us: world.now, sequence: recorder.tape.sequence, event: event() };
-            push_bounded(&mut recorder.transcript, (position, event), MAX_TRANSCRIPT);
-        });
-    }
-
-    /// Replaces the last entry of the transcript, and keeps its time.
-    pub fn amend_transcript(&mut self, event: RecordedEvent) {
-        self.record(|recorder, _| {
-            if let Some((_, last)) = recorder.transcript.back_mut() {
-                last.event = event;
-            }
-        });
-    }
-
-    /// Returns the position of the last entry of the transcript.
-    pub fn transcript_position(&self) -> u64 {
-        self.observers
-            .recorder
-            .as_ref()
-            .and_then(|recorder| recorder.transcript.back())
-            .map_or(0, |(position, _)| *position)
-    }
-
-    /// Takes the transcript of the cluster that this one has replayed: the entries before position `end` and up to now.
-    pub fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
-        let (Some(new), Some(old)) = (&mut self.observers.recorder, &mut original.observers.recorder) else { return };
-        new.transcript = std::mem::take(&mut old.transcript);
-        new.transcript.retain(|(position, event)| *position < end && event.virtual_us <= self.world.now);
-        // The replay may have fewer events than the original. No entry may sort after events that are still to come.
-        for (_, event) in &mut new.transcript {
-            event.sequence = event.sequence.min(new.tape.sequence);
-        }
-    }
-
-    /// Calls `act` if the cluster is recording.
-    pub(in crate::cluster) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &World) -> T) -> Option<T> {
-        self.observers.recorder.as_deref_mut().map(|recorder| act(recorder, &self.world))
-    }
-}
-
-impl Recorder {
     // Campaigns do not record, and are some percent slower with this code inside their loop.
     #[cold]
     pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
@@ -385,8 +333,8 @@ impl Recorder {
             let Some(loss) = losses.newest.back() else { continue };
             self.tape.count(world.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
-                let lost = written(&world.write_summary(&loss.lost));
-                let winner = written(&world.write_summary(&loss.winner));
+                let lost = written(&write_summary(world, &loss.lost));
+                let winner = written(&write_summary(world, &loss.winner));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
             let versions = [Some(loss.lost.version), Some(loss.winner.version)];
@@ -455,4 +403,3 @@ fn operation_of(envelope: &Envelope) -> Option<u64> {
 const TYPED_PER_COMMAND: u32 = 16;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;
-const MAX_TRANSCRIPT: usize = 10_000;

@@ -21,8 +21,9 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
+use crate::storage::directory::{self, Note};
 use crate::storage::disk::Disk;
-use crate::storage::log::SyncPolicy;
+use crate::storage::log::{Log, SyncPolicy};
 use crate::storage::store::RecoveredState;
 use crate::types::{NodeId, Time, Version};
 
@@ -303,5 +304,41 @@ impl World {
             closed += 1;
         }
         Ok(closed)
+    }
+
+    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    pub(crate) fn save_marks(&self) {
+        let directory = &self.dir.directory;
+        let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
+
+        // A node that is down cannot tell its mark, so it keeps the saved one.
+        marks.retain(|node| self.nodes.contains_key(&node) && self.is_down(node));
+        for (id, process) in self.processes() {
+            if let Some(mark) = process.replica().mark() {
+                marks.observe(id, process.node.run(), mark);
+            }
+        }
+
+        let _ = directory.update_note(Note::Marks, &marks.to_text());
+    }
+
+    /// Notes where the logs end. The cluster must write nothing afterwards.
+    pub(crate) fn note_closed(&self) {
+        let state = |host: &Host| Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?));
+        self.dir.directory.note_closed(&self.nodes.values().filter_map(state).collect());
+    }
+
+    /// Marks a member's missing log as lost, so that the node starts empty and recovering. Returns a note for the
+    /// operator.
+    ///
+    /// Without `recover_prefix` a missing log is an error, like a missing segment.
+    pub(crate) fn replace_log(&self, label: &str) -> Result<String, Error> {
+        self.dir.directory.replace_missing_log(label, self.config.recover_prefix)?;
+        Ok(directory::missing_log_note(label))
+    }
+
+    /// Calls [`World::replace_log`] if a node has no log.
+    pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
+        if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
 }

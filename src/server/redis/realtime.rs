@@ -165,7 +165,7 @@ impl<C: TimeSource> RealtimeEngine<C> {
         let cluster = &mut self.reactor.borrow_mut().cluster;
         let (last_time, last_work) = self.last_sync;
         let now = self.clock.elapsed();
-        let work = cluster.disk_work();
+        let work = cluster.world().disk_work;
         if now.since(last_time) >= SYNC_INTERVAL && work != last_work && cluster.config().sync == SyncPolicy::Interval {
             self.last_sync = (now, work);
             // A failed sync stops its log, and clients get that error.
@@ -203,16 +203,17 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
     }
 
     fn idle_time(&self) -> Option<Duration> {
-        let next = self.reactor().cluster.next_event_at()?;
+        let next = self.reactor().cluster.world().next_event_at()?;
         Some(Duration::from_micros(next.since(self.due()).0))
     }
 
     fn stats(&self) -> EngineStats {
         let cluster = &self.reactor().cluster;
-        let stats = cluster.quick_stats();
+        let stats = cluster.world().quick_stats();
         let copies = cluster.config().replicas;
         let lag = self.due().since(cluster.now());
-        let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, stats.nodes, stats.nodes_up);
+        let databases =
+            count_keys(cluster.world().list(None, MAX_COUNTED), &stats.held, copies, stats.nodes, stats.nodes_up);
         EngineStats {
             mode: "realtime",
             nodes: stats.nodes,
@@ -231,7 +232,7 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
         let Some(Reactor { cluster, .. }) = Rc::into_inner(self.reactor).map(RefCell::into_inner) else {
             unreachable!("only tasks share the cluster");
         };
-        if !cluster.quick_stats().is_on_disk {
+        if !cluster.world().quick_stats().is_on_disk {
             return Ok(None);
         }
         cluster.close().map(Some)

@@ -246,7 +246,7 @@ impl Experiment<'_> {
         let mut writes = Vec::new();
         let mut fresh = [0, 0];
         while !open.is_empty() || !waiting.is_empty() {
-            let next_event = cluster.next_event_at().unwrap_or(Time::NEVER);
+            let next_event = cluster.world().next_event_at().unwrap_or(Time::NEVER);
             if let Some((at, trial)) = waiting.pop_front_if(|(at, _)| *at < next_event) {
                 cluster.advance_part(at);
                 open.insert(cluster.start_get(keys[trial].bytes(), &via())?, trial);

@@ -19,7 +19,9 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{AckHistory, AckedWrite};
+use crate::api::{LostWrite, WriteSummary};
 use crate::cluster::push_bounded;
+use crate::cluster::world::World;
 use crate::protocol::operation::NodeList;
 use crate::types::{Entry, Key, NodeId, Time, Value, Version};
 
@@ -195,6 +197,25 @@ impl AckHistory {
 const MAX_LISTED: usize = 20;
 /// The longest value that is kept for a report. The history keeps one for every key.
 const MAX_VALUE_BYTES: usize = 40;
+
+pub(in crate::cluster) fn loss_reports<'a>(
+    world: &World,
+    losses: impl Iterator<Item = &'a HiddenWrite>,
+) -> Vec<LostWrite> {
+    let report = |loss: &HiddenWrite| {
+        let lost = write_summary(world, &loss.lost);
+        let winner = write_summary(world, &loss.winner);
+        LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
+    };
+    losses.map(report).collect()
+}
+
+pub(in crate::cluster) fn write_summary(world: &World, write: &TimedWrite) -> WriteSummary {
+    let value = write.value.as_ref().map(|value| value.to_vec());
+    let version = write.version;
+    let through = world.label(version.coordinator);
+    WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
+}
 
 #[cfg(test)]
 mod tests;

@@ -10,9 +10,10 @@
 
 use std::collections::BTreeMap;
 
+use super::belief_bound;
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Fault};
-use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::Checkers;
 use crate::cluster::check::probes::Probe;
 use crate::cluster::check::rules::{Finding, asked, shown};
 use crate::cluster::world::World;
@@ -126,7 +127,7 @@ impl Impairments {
         if answer.outcome.is_err() {
             // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
             let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-            return reachable.max(gossip).max(self.running_since(world, coordinator)).plus(world.belief_bound());
+            return reachable.max(gossip).max(self.running_since(world, coordinator)).plus(belief_bound(world));
         }
 
         // A delete reads first, which may use up its time.

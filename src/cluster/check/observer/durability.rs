@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::availability::Impairment;
-use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::Checkers;
 use crate::cluster::check::probes::Probe;
 use crate::cluster::check::rules::{Finding, shown};
 use crate::cluster::world::World;

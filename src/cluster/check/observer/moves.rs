@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Observer;
-use super::values::claim;
+use super::values::{claim, replica_at_epoch};
+use crate::cluster::check::Checkers;
 use crate::cluster::check::ack_history::AckHistory;
-use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::disks::durable_versions;
 use crate::cluster::check::rules::{Finding, QuorumClaim};
 use crate::cluster::world::World;
 use crate::node::{ClientAnswer, Replica};
@@ -38,8 +39,9 @@ impl Checkers {
         // A node past the epoch may have handed it over. One that is down or has lost data is taken at its word, also if a
         // damaged log hides the loss from the node itself.
         let holds = |node| {
-            let is_sound = |replica| world.holds(node, key, version) || is_deleted(replica) || awaits_copy(replica);
-            world.replica_at_epoch(node, epoch).is_none_or(is_sound)
+            let is_sound =
+                |replica| has_version(world, node, key, version) || is_deleted(replica) || awaits_copy(replica);
+            replica_at_epoch(world, node, epoch).is_none_or(is_sound)
                 || self.acks.may_have_lost(world, node, key, version)
         };
 
@@ -56,7 +58,7 @@ impl Checkers {
 
         let Request::Discard { epoch, ranges } = request else { return };
         let Some(process) = world.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
-        let on_disk = world.durable_versions();
+        let on_disk = durable_versions(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
             self.violations.report(world, observer.check_dropped(world, &self.acks, copy, |node| on_disk(node, &key)));
@@ -88,7 +90,7 @@ impl Observer {
     /// Notes the acknowledged versions that a quorum of the old owners holds.
     fn note_versions_to_copy(&mut self, world: &World, acks: &AckHistory, epoch: Epoch) {
         for (key, write) in acks.acked() {
-            let holds = |node| world.sound_replica(node).is_some() && world.holds(node, key, write.version);
+            let holds = |node| world.sound_replica(node).is_some() && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
                 let holders = world.nodes.iter().filter(|(node, _)| holds(**node));
                 let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
@@ -105,14 +107,14 @@ impl Observer {
         epoch: Epoch,
         to_copy: Vec<VersionToCopy>,
     ) -> Vec<Finding> {
-        let on_disk = world.durable_versions();
+        let on_disk = durable_versions(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
             let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else { continue };
             let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
-                world.holds(node, &key, version)
+                has_version(world, node, &key, version)
                     || (world.sound_replica(node).is_none()
                         && (had(node) || acks.may_have_lost(world, node, &key, version)))
                     || (world.is_down(node) && on_disk(node, &key) >= Some(version))
@@ -151,7 +153,7 @@ impl Observer {
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
-            let holds = |node| world.sound_replica(node).is_some() && world.holds(node, key, copy.version);
+            let holds = |node| world.sound_replica(node).is_some() && has_version(world, node, key, copy.version);
             // Owners end a TTL at different times, so some may have purged the value before this node has. And
             // damage can bring an old copy back to a former owner, long after the owners have purged its tombstone.
             let has_purged = |node| {
@@ -166,7 +168,8 @@ impl Observer {
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
         let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed.is_empty())?;
         let version = acks.due(key)?;
-        let holds = |node| world.holds(node, key, version) || (world.is_down(node) && write.confirmed.contains(node));
+        let holds =
+            |node| has_version(world, node, key, version) || (world.is_down(node) && write.confirmed.contains(node));
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }
@@ -181,18 +184,11 @@ impl AckHistory {
     }
 }
 
-impl World {
-    /// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
-    pub(super) fn replica_at_epoch(&self, node: NodeId, epoch: Epoch) -> Option<&Replica> {
-        self.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
-    }
-
-    /// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
-    fn holds(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        let Some(store) = self.store(node) else { return false };
-        let range = [TokenRange { first: key.token(), last: key.token() }];
-        // Several keys can have one token, so the key is compared too.
-        let entries = store.versions(&range, None, usize::MAX).0;
-        entries.into_iter().any(|(held_key, held)| held_key == *key && held >= version)
-    }
+/// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
+fn has_version(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+    let Some(store) = world.store(node) else { return false };
+    let range = [TokenRange { first: key.token(), last: key.token() }];
+    // Several keys can have one token, so the key is compared too.
+    let entries = store.versions(&range, None, usize::MAX).0;
+    entries.into_iter().any(|(held_key, held)| held_key == *key && held >= version)
 }

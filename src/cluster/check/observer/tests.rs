@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::*;
 use crate::api::RequestOptions;
+use crate::cluster::admin::wait::await_leader;
 use crate::cluster::check::ack_history::UnsyncedLoss;
 use crate::cluster::check::rules::QuorumClaim;
-use crate::cluster::{Backing, ClusterConfig, OperationId, Trap, TrapEffect};
+use crate::cluster::{Backing, Cluster, ClusterConfig, OperationId, Trap, TrapEffect};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::Request;
@@ -59,7 +60,7 @@ fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
     let watch = cluster.observers.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
-    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.world.electing().is_empty());
+    assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !electing(&cluster.world).is_empty());
 }
 
 #[test]
@@ -145,11 +146,11 @@ fn detects_unfounded_membership_beliefs() {
 #[test]
 fn detects_unnoticed_node_death() {
     let mut cluster = cluster();
-    assert!(!cluster.world.electing().is_empty(), "it is calm");
+    assert!(!electing(&cluster.world).is_empty(), "it is calm");
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
     believe(&mut cluster, &alive);
-    assert!(cluster.world.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
+    assert!(electing(&cluster.world).is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
     cluster.advance(Time(30_000_000));
     believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
@@ -160,11 +161,11 @@ fn non_member_need_not_detect_deaths() {
     let mut cluster = cluster();
     cluster.kill("b").unwrap();
     cluster.advance(Time(30_000_000));
-    assert!(cluster.world.is_gone(A, B));
+    assert!(is_gone(&cluster.world, A, B));
     let mut record = cluster.world.topology.record().clone();
     record.members.retain(|member| member.id != A);
     cluster.world.topology = Arc::new(Topology::new(record));
-    assert!(!cluster.world.is_gone(A, B));
+    assert!(!is_gone(&cluster.world, A, B));
 }
 
 #[test]
@@ -371,7 +372,7 @@ fn election_waits_for_incoming_voters() {
     let (mut cluster, _) =
         Cluster::open(ClusterConfig { nodes: 5, ..ClusterConfig::default() }, Backing::Memory).unwrap();
     cluster.watch(true);
-    cluster.await_leader().unwrap();
+    await_leader(&mut cluster).unwrap();
     let leader = cluster.world.ready_leader().unwrap();
     let label = cluster.world.label(leader);
     cluster.start_remove_node(&label, false).unwrap();

@@ -2,11 +2,11 @@
 //!
 //! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
-use crate::cluster::check::checkers::Checkers;
+use crate::cluster::check::Checkers;
 use crate::cluster::check::rules::values::ValueChecker;
 use crate::cluster::check::rules::{Finding, QuorumClaim, asked, shown};
 use crate::cluster::world::World;
-use crate::node::ClientAnswer;
+use crate::node::{ClientAnswer, Replica};
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::Request;
@@ -44,7 +44,9 @@ impl Checkers {
             |held: Option<Entry>| held.is_some_and(|held| held.version == version && held.value.is_none());
         let holds = |node: &NodeId| {
             // A node that is down, has lost data, or is past the epoch must have held it once.
-            let Some(replica) = world.replica_at_epoch(*node, epoch) else { return self.has_held(*node, key, version) };
+            let Some(replica) = replica_at_epoch(world, *node, epoch) else {
+                return self.has_held(*node, key, version);
+            };
             // It is in the log, or a newer version has come since; or a floor has replaced its tombstone.
             world.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
@@ -201,4 +203,9 @@ impl Checkers {
 /// Returns the claim that the coordinator `node` makes by giving its client `version`.
 pub(super) fn claim(node: NodeId, answer: &ClientAnswer, version: Version) -> QuorumClaim<'_> {
     QuorumClaim { node, key: &answer.key, version, epoch: answer.planned.epoch, level: answer.level }
+}
+
+/// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
+pub(super) fn replica_at_epoch(world: &World, node: NodeId, epoch: Epoch) -> Option<&Replica> {
+    world.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
 }

@@ -113,16 +113,13 @@ impl Recorder {
     }
 }
 
-#[doc(hidden)]
-impl World {
-    /// Returns the events that describe the present state.
-    pub fn state_events(&self) -> Vec<RecordedEvent> {
-        let (mut state, mut tape) = (StateRecorder::default(), Tape::default());
-        state.record_shape(self, &mut tape);
-        state.record_details(self, &mut tape, true);
-        let events = tape.events(self.now).map(|timed| timed.event);
-        events.filter(|event| !matches!(event, RecordedEvent::Mark { .. })).collect()
-    }
+/// Returns the events that describe the present state.
+pub fn state_events(world: &World) -> Vec<RecordedEvent> {
+    let (mut state, mut tape) = (StateRecorder::default(), Tape::default());
+    state.record_shape(world, &mut tape);
+    state.record_details(world, &mut tape, true);
+    let events = tape.events(world.now).map(|timed| timed.event);
+    events.filter(|event| !matches!(event, RecordedEvent::Mark { .. })).collect()
 }
 
 /// Returns `event` unless it equals the one recorded `last`.

@@ -79,7 +79,7 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
 
 /// Runs one command. A transaction that has a command on the whole store holds the store's lock.
 async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bool) -> Resp {
-    let pager = |from, limit| context.reactor().cluster.keys_from(from, limit);
+    let pager = |from, limit| context.reactor().cluster.world().keys_from(from, limit);
     match call.store.take() {
         None => run_on_keys(context, JobKind::One(call)).await,
         Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
@@ -180,9 +180,9 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
         }
         HttpCall::List { after, limit, reply } => {
             let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
-            _ = reply.send(context.reactor().cluster.list(after.as_ref(), limit));
+            _ = reply.send(context.reactor().cluster.world().list(after.as_ref(), limit));
         }
-        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.world().state_events()),
+        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.state_events()),
         HttpCall::Execute { statement, reply } => {
             if let Some(result) = run_statement(context, Ok(statement), false).await {
                 _ = reply.send(result);
@@ -244,7 +244,7 @@ fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
 }
 
 fn is_only_database(cluster: &Cluster, database: u8) -> bool {
-    let stats = cluster.quick_stats();
+    let stats = cluster.world().quick_stats();
     engine::is_only_database(database, &stats.held, cluster.config().replicas, stats.nodes - stats.nodes_up)
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::{EarlyEnd, RunResult, SeedRun, violation};
 use crate::api::recording::RecordedEvent;
 use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
+use crate::cluster::check::convergence;
 use crate::cluster::{Cluster, OperationId, Probe};
 use crate::command::numbers::counted;
 use crate::tools::campaign::plan::{NemesisOp, Outage};
@@ -30,7 +31,7 @@ impl SeedRun<'_> {
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
         // Nodes may stay out only if all others have started and are a quorum.
-        if !damaged.is_empty() || !self.cluster.world().has_quorum_without(&absent) {
+        if !damaged.is_empty() || !convergence::has_quorum_without(self.cluster.world(), &absent) {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
@@ -68,7 +69,7 @@ impl SeedRun<'_> {
         if let Err(error) = self.cluster.add_node("last", 1.0) {
             return violation(format!("MOVE-4 no node can join after healing: {error}"));
         }
-        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.is_agreed())?;
+        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && convergence::is_agreed(run.cluster.world()))?;
         self.check()?;
 
         // One level for each number of replicas that a level can ask for.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::world::*;
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
+use crate::cluster::check::convergence;
 use crate::server::redis::engine::{JobKind, RedisEngine};
 use crate::server::redis::keyspace::KeyQuery;
 use crate::server::redis::realtime::context::MAX_RUNNING;
@@ -25,7 +26,7 @@ fn virtual_time_follows_wall_clock() {
     assert_eq!(world.engine.stats().lag, Time(10 * Time::SECOND.0));
     world.turn();
     assert_eq!(world.engine.stats().lag, Time(0));
-    assert!(world.engine.reactor().cluster.is_agreed());
+    assert!(convergence::is_agreed(world.engine.reactor().cluster.world()));
 }
 
 #[test]
@@ -256,7 +257,7 @@ fn paging_returns_each_key_once() {
     for limit in [1, 2, 7, 1_000] {
         let (mut all, mut next) = (Vec::new(), Some(Token(0)));
         while let Some(from) = next {
-            let (keys, after) = world.engine.reactor().cluster.keys_from(from, limit);
+            let (keys, after) = world.engine.reactor().cluster.world().keys_from(from, limit);
             assert!(after.is_none_or(|after| after > from));
             all.extend(keys);
             next = after;

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::StateCheck;
 use crate::api::CheckReport;
-use crate::cluster::Cluster;
 use crate::cluster::world::World;
 use crate::ring::naive::NaiveRing;
 use crate::ring::{Member, Ring};
 use crate::types::{Token, TokenRange};
 
-impl Cluster {
+impl StateCheck<'_> {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
     pub(super) fn check_rings(&mut self, report: &mut CheckReport) {
-        let world = &self.world;
-        let cached = &mut self.observers.checkers.checked_ring;
+        let world = self.world;
+        let cached = &mut self.checkers.checked_ring;
         cached.take_if(|(topology, _)| !Arc::ptr_eq(topology, &world.topology));
-        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), world.check_ring()));
+        let (_, ring) = cached.get_or_insert_with(|| (Arc::clone(&world.topology), check_ring(world)));
 
         report.checked.extend(&ring.checked);
         report.violations.extend_from_slice(&ring.violations);
@@ -31,7 +31,7 @@ impl Cluster {
         for (_, label, process) in self.world.running() {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
-            if own < newest && self.ring_change().is_none() {
+            if own < newest && self.ring_change.is_none() {
                 let note = format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet");
                 report.notes.push(note);
             }
@@ -45,44 +45,42 @@ impl Cluster {
     }
 }
 
-impl World {
-    fn check_ring(&self) -> CheckReport {
-        let ring = self.topology.ring();
-        let record = self.topology.record();
-        let members = &record.members;
-        let copies = record.copies;
-        let probes = probes(ring);
-        let naive = NaiveRing::new(members, copies);
-        let member_count = members.len() as u64;
-        let probe_count = probes.len() as u64;
+fn check_ring(world: &World) -> CheckReport {
+    let ring = world.topology.ring();
+    let record = world.topology.record();
+    let members = &record.members;
+    let copies = record.copies;
+    let probes = probes(ring);
+    let naive = NaiveRing::new(members, copies);
+    let member_count = members.len() as u64;
+    let probe_count = probes.len() as u64;
 
-        let mut report = CheckReport::default();
-        report.add("RING-1", member_count, join_order(ring, members, copies));
-        report.add("RING-2, RING-3", probe_count, owners(ring, &naive, &probes, members.len().min(copies.into())));
-        report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
-        report.add("RING-5", member_count, shares(ring, members));
-        report.add("RING-6", probe_count, self.check_replica_status(&naive, &probes));
-        report
+    let mut report = CheckReport::default();
+    report.add("RING-1", member_count, join_order(ring, members, copies));
+    report.add("RING-2, RING-3", probe_count, owners(ring, &naive, &probes, members.len().min(copies.into())));
+    report.add("RING-4", probe_count, removal(&naive, &probes, members, copies));
+    report.add("RING-5", member_count, shares(ring, members));
+    report.add("RING-6", probe_count, check_replica_status(world, &naive, &probes));
+    report
+}
+
+/// RING-6: checks that exactly the owners on the naive ring count as replicas.
+fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> Vec<String> {
+    // A ring change adds the owners on the next ring.
+    if world.topology.stage().is_some() {
+        return Vec::new();
     }
 
-    /// RING-6: checks that exactly the owners on the naive ring count as replicas.
-    fn check_replica_status(&self, naive: &NaiveRing, probes: &[Token]) -> Vec<String> {
-        // A ring change adds the owners on the next ring.
-        if self.topology.stage().is_some() {
-            return Vec::new();
-        }
-
-        let mut violations = Vec::new();
-        for &token in probes {
-            let owners = naive.owners(token);
-            for (&id, label) in &self.labels {
-                if self.topology.is_replica(id, token) != owners.contains(id) {
-                    violations.push(format!("RING-6 {label} has the wrong replica status for {:016x}", token.0));
-                }
+    let mut violations = Vec::new();
+    for &token in probes {
+        let owners = naive.owners(token);
+        for (&id, label) in &world.labels {
+            if world.topology.is_replica(id, token) != owners.contains(id) {
+                violations.push(format!("RING-6 {label} has the wrong replica status for {:016x}", token.0));
             }
         }
-        violations
     }
+    violations
 }
 
 /// Returns the tokens to check: both ends of the token space, and virtual nodes all over the ring with their neighbours.

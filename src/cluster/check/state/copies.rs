@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ack_history::{AckHistory, AckedWrite};
-use super::rules::{asked, is_majority, needed, shortfall, shown};
+use super::StateCheck;
 use crate::api::CheckReport;
-use crate::cluster::Cluster;
+use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
+use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown};
 use crate::cluster::world::World;
 use crate::node::Replica;
 use crate::ring::Ring;
@@ -22,11 +22,11 @@ struct CopyCensus<'a> {
     unreadable: BTreeSet<NodeId>,
 }
 
-impl Cluster {
+impl StateCheck<'_> {
     pub(super) fn check_copies(&self, report: &mut CheckReport) {
-        let world = &self.world;
-        let acks = &self.observers.checkers.acks;
-        let failed_puts = &self.observers.checkers.values.failed;
+        let world = self.world;
+        let acks = &self.checkers.acks;
+        let failed_puts = &self.checkers.values.failed;
         let unreadable = self.world.nodes.keys().copied().filter(|id| !self.world.is_readable(*id)).collect();
         let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
 
@@ -57,7 +57,7 @@ impl Cluster {
 
         let record = self.world.topology.record();
         let live = || acks.live(self.world.latest_clock());
-        if self.ring_change().is_none() {
+        if self.ring_change.is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
             let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
@@ -84,8 +84,8 @@ impl Cluster {
 
     /// Returns true if a repair has reached every node, and there was no write, hint, start, stop or ring change since.
     fn must_be_equal(&self) -> bool {
-        self.observers.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.observers.checkers.last_put < since
+        self.checkers.equal_since.is_some_and(|(since, epoch)| {
+            self.checkers.last_put < since
                 && self.world.faults.last_disruption <= since
                 && epoch == self.world.topology.epoch()
         })

@@ -4,13 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::*;
 use crate::api::{HealScope, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
 use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::clients::OpStatus;
 use crate::cluster::world::network::Traffic;
-use crate::cluster::{Backing, ClusterConfig};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::protocol::election::HardState;
 use crate::protocol::message::Request;
 use crate::protocol::operation::NodeList;

@@ -1,0 +1,77 @@
+//! The reasons why an admin command cannot run now.
+
+use std::collections::BTreeSet;
+
+use crate::api::Error;
+use crate::api::error::outcome;
+use crate::cluster::change::ChangeLog;
+use crate::cluster::lifecycle::vnodes_of_weight;
+use crate::cluster::world::World;
+use crate::node;
+use crate::protocol::ring_change::Change;
+use crate::ring::Member;
+use crate::types::{NodeId, check_label};
+
+/// Returns the member that `label` would become, or the reason why it cannot join now.
+pub(super) fn joiner(world: &World, changes: &ChangeLog, label: &str, weight: f64) -> Result<Member, Error> {
+    check_label(label)?;
+    let member = node::admission(&world.topology, label, vnodes_of_weight(world, weight)?)
+        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+
+    // A node that is joining or has just left is no member, but its directory has that name.
+    if let Some(twin) = world.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+        return Err(Error::NodeExists { label: twin.label.to_string() });
+    }
+
+    changes.check_no_change(world)?;
+    Ok(member)
+}
+
+/// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
+pub(super) fn removal(
+    world: &World,
+    changes: &ChangeLog,
+    labels: &[impl AsRef<str>],
+    force: bool,
+) -> Result<(BTreeSet<NodeId>, Change), Error> {
+    let nodes = labels.iter().map(|label| world.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+    changes.check_no_change(world)?;
+
+    let first = *nodes.first().ok_or(Error::NoNodes)?;
+    let health = |id| world.health_of(id);
+    let change = node::removal(&world.topology, &nodes, force, &health, || world.live_keys(first).len() as u64)
+        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+    Ok((nodes, change))
+}
+
+/// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.
+pub(super) fn check_ready(world: &World, changes: &ChangeLog) -> Result<(), Error> {
+    changes.check_no_change(world)?;
+
+    let are_all_down = world.processes().next().is_none();
+    if are_all_down && let Some(first) = world.nodes.keys().next() {
+        return Err(Error::NodeDown { label: world.label(*first) });
+    }
+    Ok(())
+}
+
+/// Checks that it is safe to appoint the members outside `gone` as voters.
+///
+/// Beyond the [rule](node::appointment), the survivors must work and reach each other, so that the removal cannot
+/// abort.
+pub(super) fn check_survivors(world: &World, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
+    node::appointment(&world.topology, gone, &|id| world.health_of(id))
+        .map_err(|rejection| outcome::rejected(rejection, &|node| world.label(node)))?;
+
+    let survivors = || world.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
+    for id in survivors() {
+        let label = world.label(id);
+        if world.faults.is_paused(id) {
+            return Err(Error::NodePaused { label });
+        }
+        if world.log_error(id).is_some() || survivors().any(|other| world.network.is_cut(other, id)) {
+            return Err(Error::ChangeAborted { label });
+        }
+    }
+    Ok(())
+}

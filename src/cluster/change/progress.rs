@@ -1,0 +1,194 @@
+//! Describes the change in progress: how far it is, and why it cannot go on.
+
+use std::borrow::Cow;
+
+use super::{ChangeLog, ObservedChange, machine};
+use crate::api::summary::stage_name;
+use crate::api::{ChangeUnderWay, Error, NoLeaderReason};
+use crate::cluster::world::World;
+use crate::cluster::world::observation::ChangeKind;
+use crate::protocol::agent::LeaderTask;
+use crate::protocol::ring_change::RingChange;
+use crate::ring::topology::Stage;
+use crate::types::NodeId;
+
+impl ChangeLog {
+    /// Returns the stage and the percent done of the change in progress.
+    pub fn progress(&self, world: &World) -> Option<(&'static str, u8)> {
+        let change = self.current()?;
+        let machine = machine(world, change);
+
+        // Fencing is shown as soon as it is proposed, the other stages when they are committed.
+        let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
+        let percent = machine.map_or(change.percent_before, RingChange::percent);
+        Some((stage_name(world.topology.stage().or(proposed)), percent))
+    }
+
+    /// Returns the progress and the purpose of the change in progress.
+    pub fn describe(&self, world: &World) -> Option<ChangeUnderWay> {
+        let (stage, percent) = self.progress(world)?;
+        let change = self.current()?;
+
+        let nodes = world.labels_of(&change.nodes());
+        let what = match change.kind {
+            ChangeKind::Add => format!("{} joins", nodes.join(", ")),
+            ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
+            ChangeKind::Remove { .. } => format!("{} leave", nodes.join(", ")),
+            ChangeKind::Clear(_) => "deleting all data".to_owned(),
+            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
+            ChangeKind::Resume => "resuming an interrupted change".to_owned(),
+            ChangeKind::Task(LeaderTask::HandOff(id)) => {
+                format!("{} hands over keys it does not own", world.label(id))
+            }
+            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", world.label(id)),
+            ChangeKind::Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
+        };
+        Some(ChangeUnderWay { stage, percent, what })
+    }
+
+    pub fn change_percent(&self, world: &World) -> u8 {
+        self.progress(world).map_or(0, |(_, percent)| percent)
+    }
+
+    /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
+    pub fn check_no_change(&self, world: &World) -> Result<(), Error> {
+        let is_task = matches!(self.running_kind(), Some(ChangeKind::Task(_))) && self.blocked(world).is_none();
+        if is_task || self.current().is_none() { Ok(()) } else { Err(self.busy(world)) }
+    }
+
+    /// Returns the error for a command that finds a change in progress.
+    pub fn busy(&self, world: &World) -> Error {
+        self.blocked(world).unwrap_or(Error::ChangeInProgress { percent: self.change_percent(world) })
+    }
+
+    /// Returns an error if the running change waits only for nodes that the operator has to bring back.
+    pub fn blocked(&self, world: &World) -> Option<Error> {
+        let running = self.running.as_ref()?;
+        let leader = running.leader;
+
+        // A change whose leader is paused or gone waits for an election, and so for the voters that are missing.
+        let machine = if world.faults.is_paused(leader) { None } else { machine(world, running) };
+        let awaited = machine.map_or_else(|| world.missing_voters(), RingChange::waits_for);
+
+        let has_failed = |id| world.is_down(id) || world.log_error(id).is_some();
+        let is_stuck = |&id: &NodeId| has_failed(id) || world.faults.is_paused(id) || world.are_partitioned(leader, id);
+        if awaited.is_empty() || !awaited.iter().all(is_stuck) {
+            return None;
+        }
+
+        let percent = self.change_percent(world);
+        Some(match &Vec::from_iter(awaited)[..] {
+            &[id] if has_failed(id) => Error::ChangeBlocked { label: world.label(id), percent },
+            &[id] if world.faults.is_paused(id) => Error::ChangePaused { label: world.label(id), percent },
+            awaited => {
+                let mut nodes = Vec::new();
+                let mut remedies = Vec::new();
+                for &id in awaited {
+                    let (why, remedy) = diagnose(world, id, leader);
+                    nodes.push((world.label(id), why));
+                    remedies.push(remedy);
+                }
+                // All partitioned nodes have the same remedy.
+                remedies.dedup();
+                Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") }
+            }
+        })
+    }
+
+    /// Returns the error for a command that needs a leader and finds none.
+    pub fn no_leader(&self, world: &World) -> Error {
+        let NoLeaderReason { why, remedy } = self.no_leader_reason(world);
+        match self.progress(world) {
+            Some((_, percent)) => Error::ChangeHasNoLeader { percent, why, remedy },
+            None => Error::NoLeader { why, remedy },
+        }
+    }
+
+    pub fn no_leader_reason(&self, world: &World) -> NoLeaderReason {
+        let voters = &world.topology.record().voters;
+        let missing = Vec::from_iter(world.missing_voters());
+        let named = world.labels_of(voters).join(", ");
+        let why = match (&voters[..], &missing[..]) {
+            ([], _) => "there are no voters".to_owned(),
+            (_, []) if world.check_room().is_err() => "the disk is full, so votes cannot be written".to_owned(),
+            (_, []) => format!("no majority of the voters ({named}) agrees on a leader"),
+            _ => format!("{} cannot vote (voters: {named})", world.labels_of(&missing).join(", ")),
+        };
+        NoLeaderReason { why, remedy: self.remedy(world, &missing) }
+    }
+
+    /// Tells the operator how to get a leader, given the voters that are `missing`.
+    fn remedy(&self, world: &World, missing: &[NodeId]) -> String {
+        let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
+        let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
+
+        let members = world.ring_members();
+        let nobody_votes = !members.is_empty() && members.iter().all(|member| world.has_lost_vote(member.id));
+        let down = world.labels_of(missing.iter().filter(|id| world.is_down(**id)));
+        let stopped = world.topology.record().voters.iter().find(|id| world.log_error(**id).is_some());
+
+        if nobody_votes && let [alone] = &world.members()[..] {
+            reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
+        } else if nobody_votes {
+            "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
+                .to_owned()
+        } else if let Some(first) = down.first() {
+            let restart = advice("restart voters until a majority is up", &format!("restart {first}"));
+            // A removal cannot begin while another change is in progress.
+            let remove = format!(", or if they are permanently lost: removenode {} --force", down.join(" "));
+            if self.progress(world).is_some() { restart } else { restart + &remove }
+        } else if let Some(&id) = missing.iter().find(|id| world.has_lost_vote(**id)) {
+            let commands = format!("kill {0}; removenode {0} --force", world.label(id));
+            advice("remove the voter that lost its log: no leader can restore its vote", &commands)
+        } else if let Some(&paused) = missing.first() {
+            advice("resume the paused voters", &format!("resume {}", world.label(paused)))
+        } else if let Some(&id) = stopped {
+            let room = if world.check_room().is_err() { "free some space, then " } else { "" };
+            reopen(&format!("{room}restart the voters whose logs have stopped"), &world.label(id))
+        } else if world.faults().is_empty() {
+            advice("advance until a leader is elected", "advance 5s")
+        } else {
+            advice("heal the network, and wait for an election", "heal; advance 5s")
+        }
+    }
+}
+
+/// Returns the reason why a stuck node does not answer `leader`, and the commands that bring it back.
+fn diagnose(world: &World, id: NodeId, leader: NodeId) -> (Cow<'static, str>, String) {
+    let label = world.label(id);
+    if world.is_down(id) {
+        ("down".into(), format!("restart {label}"))
+    } else if world.log_error(id).is_some() {
+        (world.log_state(id).into(), format!("kill {label}; restart {label}"))
+    } else if world.faults.is_paused(id) {
+        ("paused".into(), format!("resume {label}"))
+    } else {
+        (format!("partitioned from {}", world.label(leader)).into(), "heal network".to_owned())
+    }
+}
+
+/// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
+pub(super) fn aborted(world: &World, change: &ObservedChange, silent: NodeId) -> Error {
+    let label = world.label(silent);
+    let keys = world.live_keys(silent).len() as u64;
+    let members = world.ring_members();
+
+    // The error of a forced removal lists the silent node with the leavers: they could be removed together.
+    let mut leavers = [change.nodes(), vec![silent]].concat();
+    leavers.sort_unstable();
+
+    let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
+    let awaited = world.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
+
+    if keys > 0 && matches!(members, [member] if member.id == silent) {
+        Error::LastCopy { label, keys }
+    } else if is_forced && world.is_down(silent) && leavers.len() < members.len() {
+        Error::ReceiverDown { label, leavers: world.labels_of(&leavers) }
+    } else if world.is_recovering(silent) && !awaited.is_empty() {
+        Error::ReceiverRecovering { label, awaited: world.labels_of(&awaited) }
+    } else if world.is_recovering(silent) && world.is_believed_alive(change.leader, silent) {
+        Error::ReceiverNotRestored { label }
+    } else {
+        Error::ChangeAborted { label }
+    }
+}

@@ -1,0 +1,233 @@
+//! Checks every invariant on the present state.
+//!
+//! The checks compare the nodes with naive versions of the definitions, and with the history of acknowledged writes. They
+//! change nothing and cause no event (DET-1). Notes in the report name what could not be checked: nodes that are down,
+//! writes in flight, a ring change under way.
+
+mod control_plane;
+mod copies;
+mod rings;
+
+use super::Checkers;
+use super::ack_history::MAX_FINDINGS;
+use super::rules::shown;
+use crate::api::summary::down_note;
+use crate::api::{CheckReport, MessageCounts};
+use crate::cluster::world::World;
+use crate::protocol::hints::HintCounts;
+
+impl CheckReport {
+    /// Records that an invariant was checked on a number of things, with these violations.
+    fn add(&mut self, invariant: &'static str, things: u64, violations: impl IntoIterator<Item = String>) {
+        self.checked.push((invariant, things));
+        let mut violations = violations.into_iter();
+        self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
+        let more = violations.count();
+        if more > 0 {
+            self.violations.push(format!("{invariant} and {more} more like this"));
+        }
+    }
+
+    /// Records one result for each thing checked: its violation, or `None`.
+    fn add_each(&mut self, invariant: &'static str, results: impl IntoIterator<Item = Option<String>>) {
+        let mut things = 0;
+        let mut violations: Vec<String> = Vec::new();
+        for result in results {
+            things += 1;
+            violations.extend(result);
+        }
+        self.add(invariant, things, violations);
+    }
+}
+
+/// One check of the present state.
+pub(in crate::cluster) struct StateCheck<'a> {
+    pub world: &'a World,
+    pub checkers: &'a mut Checkers,
+    /// The stage and the percent done of the change in progress.
+    pub ring_change: Option<(&'static str, u8)>,
+    /// The hints of all processes, by the metrics.
+    pub hints: HintCounts,
+    /// The numbers of successful, failed and indeterminate operations, by the metrics.
+    pub operations: [u64; 3],
+}
+
+impl StateCheck<'_> {
+    pub fn run(mut self) -> CheckReport {
+        // Violations that were found as they happened come first, since they are nearer to the cause.
+        let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
+        let mut unchecked = if self.checkers.observer.is_some() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
+        unchecked.extend(NEED_A_CAMPAIGN);
+        let mut report = CheckReport {
+            checked: Vec::new(),
+            unchecked,
+            violations: violations.collect(),
+            notes: self.check_limits(),
+        };
+
+        self.check_rings(&mut report);
+        check_stores(self.world, &mut report);
+        self.check_copies(&mut report);
+        report.add_each("STAT-1, HINT-1", self.check_counters());
+        check_hints(self.world, &mut report);
+        self.check_answers(&mut report);
+        self.check_control_plane(&mut report);
+        report
+    }
+
+    /// Returns a note for each circumstance that limits the check.
+    fn check_limits(&self) -> Vec<String> {
+        let one = "data that only it holds is not checked";
+        let many = "data that only they hold is not checked";
+        let mut notes = Vec::from_iter(down_note(&self.world.down_nodes(), one, many));
+        for (id, label, _) in self.world.running() {
+            if !self.world.is_readable(id) {
+                notes.push(failed_log(label));
+            }
+        }
+
+        if let Some((stage, percent)) = self.ring_change {
+            notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
+        }
+        let in_flight = self.world.clients.counts().in_flight;
+        if in_flight > 0 {
+            notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
+        }
+        let faults: Vec<String> = self.world.faults().iter().map(ToString::to_string).collect();
+        if !faults.is_empty() {
+            notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
+        }
+
+        let acks = &self.checkers.acks;
+        for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
+            if count > 0 {
+                notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
+            }
+        }
+        if acks.is_recovered {
+            notes.push("data recovered from disk counts as written and acknowledged".to_owned());
+        }
+        notes
+    }
+
+    /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
+    fn check_counters(&self) -> Vec<Option<String>> {
+        let hints = &self.hints;
+        let equation = "HINT-1 hints created = delivered + expired + dropped + pending";
+        let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
+        let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
+
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.world.network.counts();
+        let accounted = delivered + dropped + in_flight;
+        equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
+        let queued =
+            self.world.queue.iter().chain(self.world.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
+
+        let counts = self.world.clients.counts();
+        let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
+        equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
+        let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        for ((status, total), sum) in totals.into_iter().zip(self.operations) {
+            equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
+        }
+
+        let mut reads = 0;
+        let mut served = 0;
+        for (id, label, process) in self.world.running() {
+            let stats = process.replica().store().stats();
+            equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
+            // A failed log counts reads that it does not serve.
+            if self.world.is_readable(id) {
+                reads += stats.reads;
+                served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
+            }
+        }
+        equal("reads of all nodes = reads the cluster has served", reads, served);
+        results
+    }
+
+    /// KV-10: checks that only wrong clocks hide writes. KV-3 and KV-11 were checked at each answer, and are only counted.
+    fn check_answers(&self, report: &mut CheckReport) {
+        let acks = &self.checkers.acks;
+        let values = &self.checkers.values;
+        let lost = acks.lost_to_skew.count;
+        let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
+        report.add("KV-3", values.reads, None);
+        report.add("KV-10", acks.writes, (lost > 0 && !self.world.faults.were_clocks_wrong()).then(what));
+        report.add("KV-11", values.answers, None);
+    }
+}
+
+/// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
+/// its whole log again, and compare it with its table and cache.
+fn check_stores(world: &World, report: &mut CheckReport) {
+    let refusal = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
+    report.add("FILE-1", 1, world.dir.directory.verify().err().map(refusal));
+
+    let mut stores = 0;
+    let mut violations = Vec::new();
+    for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+        stores += 1;
+        match process.replica().store().verify() {
+            Ok(found) => {
+                // Each violation begins with the name of its invariant, which has to stay in front of the label.
+                let found = found.iter().filter_map(|violation| violation.split_once(' '));
+                violations.extend(found.map(|(invariant, how)| format!("{invariant} {label}: {how}")));
+            }
+            // `verify` first writes what is staged, and an injected disk fault has hit that write.
+            Err(_) if !world.is_readable(id) => report.notes.push(failed_log(label)),
+            Err(error) => violations.push(format!("WAL-3 {label}: the log cannot be reread: {error}")),
+        }
+    }
+    report.add("WAL-3, CACHE-1", stores, violations);
+}
+
+/// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that keeps it.
+fn check_hints(world: &World, report: &mut CheckReport) {
+    let mut results = Vec::new();
+    for (_, keeper, process) in world.running() {
+        let topology = process.replica().topology();
+        // During a ring change the replicas differ from stage to stage, so only a stable ring is checked.
+        if topology.stage().is_some() {
+            continue;
+        }
+        for (target, key) in process.node.hints().iter() {
+            let what =
+                |target| format!("HINT-2 {keeper} keeps a hint of {} for {target}, which is not a replica", shown(key));
+            let is_misplaced = !topology.is_replica(target, key.token());
+            results.push(is_misplaced.then(|| what(world.label(target))));
+        }
+    }
+    report.add_each("HINT-2", results);
+}
+
+fn unequal(equation: &str, one: u64, other: u64) -> Option<String> {
+    (one != other).then(|| format!("{equation}: {one} is not {other}"))
+}
+
+fn failed_log(label: &str) -> String {
+    format!("the log of {label} has failed: it is not checked until the node restarts")
+}
+
+/// Invariants that only the observer can check.
+const NEED_EVERY_EVENT: [(&str, &str); 8] = [
+    ("AV-1", "an operation with enough replicas succeeds"),
+    ("KV-2", "a replica keeps what it confirms"),
+    ("KV-9", "a replica's version never decreases"),
+    ("REP-1", "a repair never lowers a version"),
+    ("WAL-4", "only faults damage a log"),
+    ("WAL-6", "only faults stop a log"),
+    ("HINT-1, in part", "a delivered hint has arrived"),
+    ("RING, MOVE, ELECT, MEM", "these invariants also hold between checks"),
+];
+
+/// Invariants whose check would change the cluster, or needs the histories of clients.
+const NEED_A_CAMPAIGN: [(&str, &str); 3] = [
+    ("KV-5", "quorum reads and writes are linearizable"),
+    ("AV-2", "a healed cluster recovers by itself"),
+    ("DET-1", "the same seed gives the same run"),
+];
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,76 @@
+//! The cluster's way to its [checkers](super::check).
+
+use std::collections::BTreeMap;
+
+use super::Cluster;
+use super::admin::settle::is_settled;
+use super::check::convergence::unfinished_work;
+use super::check::probes::Probe;
+use super::check::state::StateCheck;
+use crate::api::CheckReport;
+use crate::protocol::hints::HintOutcome;
+use crate::types::{Time, Version};
+
+impl Cluster {
+    /// Checks every invariant on the present state: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
+    pub fn check(&mut self) -> CheckReport {
+        let check = StateCheck {
+            world: &self.world,
+            ring_change: self.ring_change(),
+            hints: self.observers.metrics.hint_counts(&self.world),
+            operations: self.observers.metrics.sums(),
+            checkers: &mut self.observers.checkers,
+        };
+        check.run()
+    }
+
+    /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
+    /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
+    pub fn unfinished_work(&self, absent: &[String]) -> Option<String> {
+        unfinished_work(&self.world, !self.changes.is_idle(), absent)
+    }
+
+    /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let all = || self.world.nodes.keys().copied();
+        let is_believed = |node| all().all(|observer| observer == node || self.world.is_believed_alive(observer, node));
+        let is_quiet = self.changes.progress(&self.world).is_none() && self.world.faults.slow_until <= self.world.now;
+        is_quiet && all().all(|node| is_settled(&self.world, node) && is_believed(node))
+    }
+}
+
+#[doc(hidden)]
+impl Cluster {
+    /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
+    ///
+    /// It changes nothing in the run, but it is slow: use it on small clusters.
+    pub fn watch(&mut self, on: bool) {
+        self.observers.checkers.watch(&self.world, on);
+    }
+
+    /// Returns the first violation that was found as it happened, with its time.
+    pub fn first_violation(&self) -> Option<&(Time, String)> {
+        self.observers.checkers.violations.0.first()
+    }
+
+    /// Returns true if the observer is on.
+    pub fn is_watched(&self) -> bool {
+        self.observers.checkers.observer.is_some()
+    }
+
+    /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
+    /// are left out.
+    pub fn probes(&self) -> BTreeMap<Probe, u64> {
+        let Some(observer) = &self.observers.checkers.observer else { return BTreeMap::new() };
+        // The cluster counts these anyway, so they are not hit one by one.
+        let counted = [
+            (Probe::ReadRepair, self.observers.metrics.read_repairs),
+            (Probe::HintExpired, self.observers.metrics.hint_counts(&self.world).ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, self.observers.metrics.hint_counts(&self.world).ended(HintOutcome::NoRoom)),
+            (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),
+            (Probe::LostToSkew, self.observers.checkers.acks.lost_to_skew.count),
+            (Probe::StaleAtOne, self.observers.checkers.values.stale),
+        ];
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
+    }
+}

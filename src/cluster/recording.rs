@@ -1,0 +1,108 @@
+//! The cluster's way to its [records](super::record): the trace, the metrics and the recording for the page.
+
+use super::Cluster;
+use super::record::explain::event_report;
+use super::record::recorder::Recorder;
+use super::record::recorder::state::state_events;
+use crate::api::recording::{Activity, RecordedEvent, Recording};
+use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
+use crate::types::Time;
+
+/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
+const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
+
+impl Cluster {
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
+    pub fn metrics(&self) -> MetricsReport {
+        self.observers.metrics.report(&self.world, &self.observers.checkers.acks)
+    }
+
+    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
+    pub fn event_hash(&self) -> u64 {
+        self.observers.trace.hash()
+    }
+
+    /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
+    pub(crate) fn keep_only_counts(&mut self) {
+        self.observers.trace.keep_only_hash();
+        self.observers.metrics.is_count_only = true;
+    }
+
+    /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
+    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+        let node = node.map(|label| self.world.find(label)).transpose()?;
+        Ok(self
+            .observers
+            .trace
+            .latest(limit, node, kind)
+            .into_iter()
+            .map(|event| event_report(&self.world, event))
+            .collect())
+    }
+
+    /// Runs until the trace has `count` new events, and returns them.
+    ///
+    /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
+    pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
+        let before = self.observers.trace.total();
+        let until = self.world.now.plus(STEP_TIMEOUT);
+        while self.observers.trace.total() - before < count && self.world.has_event_by(until) && !self.is_interrupted()
+        {
+            self.step();
+        }
+        self.events((self.observers.trace.total() - before) as usize, None, None).unwrap_or_default()
+    }
+
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub(crate) fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
+        self.observers.trace.messages_about(&self.world, key)
+    }
+
+    /// Starts to record for the page.
+    pub(crate) fn start_recording(&mut self) {
+        self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
+    }
+
+    /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
+    pub(crate) fn recording(&self, title: &str) -> Recording {
+        let empty = Recorder::default();
+        let recorder = self.observers.recorder.as_deref().unwrap_or(&empty);
+        recorder.recording(&self.world, title, self.event_hash())
+    }
+
+    /// Returns the events that describe the present state.
+    pub(crate) fn state_events(&self) -> Vec<RecordedEvent> {
+        state_events(&self.world)
+    }
+
+    /// Returns the counts of everything since the recording began.
+    pub(crate) fn activity(&self) -> Activity {
+        self.observers.recorder.as_deref().map(Recorder::activity).unwrap_or_default()
+    }
+
+    /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
+    pub(crate) fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.narrate(&self.world, event());
+        }
+    }
+
+    /// Replaces the last entry of the transcript, and keeps its time.
+    pub(crate) fn amend_transcript(&mut self, event: RecordedEvent) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.amend_transcript(event);
+        }
+    }
+
+    /// Returns the position of the last entry of the transcript.
+    pub(crate) fn transcript_position(&self) -> u64 {
+        self.observers.recorder.as_deref().map_or(0, Recorder::transcript_position)
+    }
+
+    /// Takes the transcript of the cluster that this one has replayed: the entries before position `end` and up to now.
+    pub(crate) fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
+        if let (Some(new), Some(old)) = (&mut self.observers.recorder, &mut original.observers.recorder) {
+            new.take_transcript(old, end, self.world.now);
+        }
+    }
+}
