@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`observe`] | nothing; it gives each observation to the others | always |
 //! | [`answers`], [`losses`] | the answers to clients; they keep the [`ack_history`] | always |
-//! | [`observer`] | each message and each event | after [`Cluster::watch`](super::Cluster::watch) |
+//! | [`watcher`] | each message and each event | after [`Cluster::watch`](super::Cluster::watch) |
 //! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
 //! | [`convergence`] | that the cluster has recovered by itself | at the end of a campaign's seed |
 //!
@@ -16,19 +16,19 @@ pub mod convergence;
 mod disks;
 mod losses;
 mod observe;
-mod observer;
 pub mod probes;
 pub mod rules;
 pub(super) mod state;
+mod watcher;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::ack_history::{AckHistory, MAX_FINDINGS};
 use self::observe::{EventNotes, ProcessNotes};
-use self::observer::Observer;
 use self::rules::Finding;
 use self::rules::values::ValueChecker;
+use self::watcher::Watcher;
 use super::world::World;
 use crate::api::CheckReport;
 use crate::ring::topology::Topology;
@@ -46,7 +46,7 @@ pub(in crate::cluster) struct Checkers {
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,
     pub violations: ViolationLog,
-    pub observer: Option<Box<Observer>>,
+    pub watcher: Option<Box<Watcher>>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
     had_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,

@@ -41,7 +41,7 @@ impl Cluster {
 
 #[doc(hidden)]
 impl Cluster {
-    /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
+    /// Turns the watcher on or off. It checks every event, and [`Cluster::check`] reports its findings.
     ///
     /// It changes nothing in the run, but it is slow: use it on small clusters.
     pub fn watch(&mut self, on: bool) {
@@ -53,15 +53,15 @@ impl Cluster {
         self.observers.checkers.violations.0.first()
     }
 
-    /// Returns true if the observer is on.
+    /// Returns true if the watcher is on.
     pub fn is_watched(&self) -> bool {
-        self.observers.checkers.observer.is_some()
+        self.observers.checkers.watcher.is_some()
     }
 
-    /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
+    /// Returns the number of hits of each probe since the watcher was [turned on](Cluster::watch). Probes without a hit
     /// are left out.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(observer) = &self.observers.checkers.observer else { return BTreeMap::new() };
+        let Some(watcher) = &self.observers.checkers.watcher else { return BTreeMap::new() };
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
             (Probe::ReadRepair, self.observers.metrics.read_repairs),
@@ -71,6 +71,6 @@ impl Cluster {
             (Probe::LostToSkew, self.observers.checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, self.observers.checkers.values.stale),
         ];
-        counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(watcher.probes.clone()).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! `kvsim simulate`: whole clusters under random faults, seed by seed, with every invariant checked.
 //!
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
-//! is [played](seed_run) on a [`Cluster`] whose observer checks every event. Then the faults end, and the cluster has to
+//! is [played](seed_run) on a [`Cluster`] whose watcher checks every event. Then the faults end, and the cluster has to
 //! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
 //! also checked for [linearizability](crate::cluster::check::rules::history).
 //!

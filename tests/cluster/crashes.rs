@@ -296,7 +296,7 @@ fn restart_detects_missing_log() {
         let mut cluster = cluster_on(3, ClusterConfig { recover_prefix, ..small(9) }, on(&disk));
         fill(&mut cluster, 30);
         cluster.kill("node3").unwrap();
-        // The observer would blame the nodes for a fault that it has not seen.
+        // The watcher would blame the nodes for a fault that it has not seen.
         cluster.watch(false);
         disk.remove_dir_all("node3").unwrap();
         match cluster.restart("node3") {
@@ -546,7 +546,7 @@ fn data_on_full_disks_still_counts() {
     let backing = Backing::Disk(Arc::clone(&disk) as Arc<dyn Disk>);
     let mut cluster = cluster_on(3, small(6), backing);
     fill(&mut cluster, 20);
-    // The observer would blame the nodes for a fault that it has not seen.
+    // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
     assert!(cluster.put(b"new", b"1", &PLAIN).is_err());

@@ -24,7 +24,7 @@ fn faulty() -> (Arc<FaultyDisk>, Cluster) {
 #[test]
 fn full_disk_is_read_only_until_restart() {
     let (disk, mut cluster) = faulty();
-    // The observer would blame the nodes for a fault that it has not seen.
+    // The watcher would blame the nodes for a fault that it has not seen.
     cluster.watch(false);
     disk.set_room(Some(0));
     let error = cluster.put(b"new", b"1", &PLAIN).unwrap_err();
@@ -220,7 +220,7 @@ fn full_disk_opens_read_only() {
         let members = cluster.member_views(None).unwrap().members;
         assert!(members.iter().all(|member| member.state == "up"), "with room for {room} bytes: {members:?}");
         assert_filled(&mut cluster, 10);
-        // The observer would blame the nodes for a fault that it has not seen.
+        // The watcher would blame the nodes for a fault that it has not seen.
         cluster.watch(false);
         assert_sound(&mut cluster);
         cluster.close().unwrap();

@@ -125,7 +125,7 @@ fn large_cluster_detects_ten_failures() {
     assert!(cluster.check().violations.is_empty());
 }
 
-/// A node dies again soon after its restart. The observer checks the detection bound.
+/// A node dies again soon after its restart. The watcher checks the detection bound.
 #[test]
 fn flapping_node_is_detected_in_time() {
     for seed in 1..=5 {

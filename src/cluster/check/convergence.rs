@@ -1,7 +1,7 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use super::observer::believed;
 use super::rules::shown;
+use super::watcher::believed;
 use crate::cluster::world::World;
 use crate::ring::topology::TopologyRecord;
 use crate::storage::store::Store;

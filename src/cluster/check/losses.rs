@@ -29,8 +29,8 @@ impl Checkers {
 
     /// Notes what a restarted node has lost to a power loss or a corrupt disk.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
-        if is_unaware && let Some(observer) = &mut self.observer {
-            observer.elections.on_lost(node);
+        if is_unaware && let Some(watcher) = &mut self.watcher {
+            watcher.elections.on_lost(node);
         }
 
         let Some((topology, held)) = self.acks.held_at_power_loss.remove(&node) else { return };
@@ -58,9 +58,9 @@ impl Checkers {
 
     pub(super) fn before_damage(&mut self, world: &World, node: NodeId) {
         let incarnation = self.keep_incarnation(world, node);
-        if let Some(observer) = &mut self.observer {
-            observer.memberships.on_disk(node, incarnation);
-            observer.memberships.on_created(node);
+        if let Some(watcher) = &mut self.watcher {
+            watcher.memberships.on_disk(node, incarnation);
+            watcher.memberships.on_created(node);
         }
     }
 

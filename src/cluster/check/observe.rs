@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::Checkers;
 use super::ack_history::WriteStart;
-use super::observer::values::IncomingVersion;
-use super::observer::{StateBefore, involves_agent};
 use super::probes::Probe;
+use super::watcher::values::IncomingVersion;
+use super::watcher::{StateBefore, involves_agent};
 use crate::api::Error;
 use crate::cluster::OPERATOR;
 use crate::cluster::world::World;
@@ -38,7 +38,7 @@ pub(in crate::cluster) struct ProcessNotes {
 /// The state from before the event that is being played, for comparison with the state after it.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct EventNotes {
-    /// The node that handles the event, if the observer is on.
+    /// The node that handles the event, if the watcher is on.
     node: Option<NodeId>,
     involves_agent: bool,
     /// The node's tombstones, if its maintenance is due.
@@ -138,7 +138,7 @@ impl Sink for Checkers {
 
 impl Checkers {
     fn on_playing(&mut self, world: &World, event: &SimEvent) {
-        if self.observer.is_none() {
+        if self.watcher.is_none() {
             return;
         }
         self.event.node = event.node();
@@ -196,7 +196,7 @@ impl Checkers {
                     _ => {}
                 }
 
-                if self.observer.is_some() {
+                if self.watcher.is_some() {
                     self.before_request(world, node, request);
                     self.event.message = Some(MessageNotes::Request {
                         sender: (envelope.from, envelope.request_id),
@@ -210,7 +210,7 @@ impl Checkers {
 
                 // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
                 if let RequestId::Hint { id, .. } = envelope.request_id
-                    && self.observer.is_some()
+                    && self.watcher.is_some()
                     && let Some(process) = world.process(node)
                     && let Some((target, key, version)) = process.node.hints().kept(id)
                 {

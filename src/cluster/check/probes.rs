@@ -1,4 +1,4 @@
-//! Probes: counters of rare situations, kept while the observer is on.
+//! Probes: counters of rare situations, kept while the watcher is on.
 //!
 //! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
 //! and Antithesis' "sometimes" assertions ask the same of a simulation.
@@ -90,9 +90,9 @@ impl Checkers {
     pub fn hit(&mut self, probe: Probe, count: u64) {
         // A probe without a hit gets no entry, so that `Cluster::probes` leaves it out.
         if count > 0
-            && let Some(observer) = &mut self.observer
+            && let Some(watcher) = &mut self.watcher
         {
-            *observer.probes.entry(probe).or_default() += count;
+            *watcher.probes.entry(probe).or_default() += count;
         }
     }
 
@@ -123,7 +123,7 @@ impl Checkers {
 
     /// Counts a coordinator that is no replica of its key.
     pub fn probe_coordinator(&mut self, world: &World, coordinator: NodeId, key: &Key) {
-        if self.observer.is_some() && !world.topology.is_replica(coordinator, key.token()) {
+        if self.watcher.is_some() && !world.topology.is_replica(coordinator, key.token()) {
             self.hit(Probe::ForeignCoordinator, 1);
         }
     }

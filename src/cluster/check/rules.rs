@@ -1,6 +1,6 @@
 //! The rules that a run must obey. They share no code with the nodes that they check.
 //!
-//! An observer of the whole run gives them plain facts: messages, the contents of disks, the views of nodes. They return
+//! A watcher of the whole run gives them plain facts: messages, the contents of disks, the views of nodes. They return
 //! a [`Finding`] for each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
 
 pub mod election;

@@ -56,7 +56,7 @@ impl StateCheck<'_> {
     pub fn run(mut self) -> CheckReport {
         // Violations that were found as they happened come first, since they are nearer to the cause.
         let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
-        let mut unchecked = if self.checkers.observer.is_some() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
+        let mut unchecked = if self.checkers.watcher.is_some() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
         let mut report = CheckReport {
             checked: Vec::new(),
@@ -210,7 +210,7 @@ fn failed_log(label: &str) -> String {
     format!("the log of {label} has failed: it is not checked until the node restarts")
 }
 
-/// Invariants that only the observer can check.
+/// Invariants that only the watcher can check.
 const NEED_EVERY_EVENT: [(&str, &str); 8] = [
     ("AV-1", "an operation with enough replicas succeeds"),
     ("KV-2", "a replica keeps what it confirms"),

@@ -1,17 +1,17 @@
 //! ELECT, MEM and MOVE on the present state: compares the promises on disks with those in memory, views with the truth,
-//! and topologies with each other. It also reports how much the [observer](crate::cluster::check::observer) has checked.
+//! and topologies with each other. It also reports how much the [watcher](crate::cluster::check::watcher) has checked.
 
 use std::collections::BTreeMap;
 
 use super::StateCheck;
 use crate::api::CheckReport;
 use crate::cluster::check::disks::{incarnation_on_disk, written_promises};
-use crate::cluster::check::observer::{
-    belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, voter_state,
-};
 use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
 use crate::cluster::check::rules::moves::wrong_step;
 use crate::cluster::check::rules::{Finding, election};
+use crate::cluster::check::watcher::{
+    belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, voter_state,
+};
 use crate::cluster::world::World;
 use crate::storage::store::Store;
 
@@ -21,21 +21,21 @@ impl StateCheck<'_> {
         self.check_views(report);
         check_chain(self.world, report);
 
-        let Some(observer) = &self.checkers.observer else { return };
+        let Some(watcher) = &self.checkers.watcher else { return };
         let values = &self.checkers.values;
         let losses = self.world.nodes.keys().flat_map(|node| self.checkers.losses_of(self.world, *node));
         report.violations.extend(sentences(self.world, losses));
         report.checked.extend([
-            ("watched", observer.memberships.beliefs),
-            ("watched ELECT-1", observer.elections.promises),
-            ("watched ELECT-2", observer.elections.stale),
-            ("watched MEM-5", observer.memberships.damaged),
+            ("watched", watcher.memberships.beliefs),
+            ("watched ELECT-1", watcher.elections.promises),
+            ("watched ELECT-2", watcher.elections.stale),
+            ("watched MEM-5", watcher.memberships.damaged),
             ("watched KV-2", values.writes),
             ("watched KV-6, KV-9, REP-1", values.merges),
-            ("watched MOVE-1", observer.moves.writes),
-            ("watched MOVE-2", observer.moves.copied),
-            ("watched MOVE-3", observer.moves.dropped),
-            ("watched MOVE-4, MOVE-5", observer.moves.agreed),
+            ("watched MOVE-1", watcher.moves.writes),
+            ("watched MOVE-2", watcher.moves.copied),
+            ("watched MOVE-3", watcher.moves.dropped),
+            ("watched MOVE-4, MOVE-5", watcher.moves.agreed),
         ]);
     }
 

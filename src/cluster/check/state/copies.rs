@@ -187,7 +187,7 @@ impl CopyCensus<'_> {
         (versions.len() > 1).then(|| format!("REP-2 {}: its replicas differ after a repair", shown(key)))
     }
 
-    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The observer checks them as they happen.
+    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The watcher checks them as they happen.
     fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<String> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;

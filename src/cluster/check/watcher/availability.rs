@@ -30,14 +30,14 @@ impl Checkers {
         answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
-        let Some(observer) = &self.observer else { return };
+        let Some(watcher) = &self.watcher else { return };
         // The limits on loss and latency assume that an operation has a second for its retries.
         if world.config.timeout < Time::SECOND {
             return;
         }
 
         // These are the excuses for an overtaken write; see the caveats of this module.
-        let overtaken = observer.overtaken.get(&answer.operation);
+        let overtaken = watcher.overtaken.get(&answer.operation);
         let is_overtaken =
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
@@ -57,12 +57,12 @@ impl Checkers {
         };
 
         // The operation has failed. That is a violation only if all that it needed was in order before it began.
-        let impairments = &observer.impairments;
+        let impairments = &watcher.impairments;
         let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
         let able_since = impairments.running_since(world, coordinator).max(hindered_until);
         let is_usable = |node: &&NodeId| impairments.usable_since(world, coordinator, **node, answer) < started;
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
-        if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
+        if able_since < started && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let what =
@@ -73,12 +73,12 @@ impl Checkers {
 
     /// Notes that a fault or a process has begun or ended.
     pub fn on_faults_changed(&mut self, world: &World) {
-        let Some(observer) = &mut self.observer else { return };
+        let Some(watcher) = &mut self.watcher else { return };
         // Confirmations age first: once a node counts as impaired, the time for which it has run is no longer known.
-        for (node, confirmations) in &mut observer.confirmed {
-            confirmations.age(observer.impairments.running_since(world, *node), world.now);
+        for (node, confirmations) in &mut watcher.confirmed {
+            confirmations.age(watcher.impairments.running_since(world, *node), world.now);
         }
-        observer.impairments.update(world);
+        watcher.impairments.update(world);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The observer: it sees every node and every message, and applies the [rules](crate::cluster::check::rules) event by event.
+//! The watcher: it sees every node and every message, and applies the [rules](crate::cluster::check::rules) event by event.
 //! Tests and campaigns turn it on. Without it most of these calls return at once.
 //!
 //! This file checks the control plane: elections, gossip and topologies. Its submodules check the data.
@@ -32,7 +32,7 @@ use crate::types::{Epoch, NodeId, Time, Version};
 
 /// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Observer {
+pub(in crate::cluster) struct Watcher {
     pub elections: ElectionChecker,
     pub memberships: MembershipChecker,
     pub moves: RebalanceChecker,
@@ -67,10 +67,10 @@ type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
 impl Checkers {
     /// Checks a message that is given to the network.
     pub fn on_send(&mut self, world: &World, envelope: &Envelope) {
-        let (Some(observer), Body::Agent(message)) = (&mut self.observer, &envelope.body) else { return };
+        let (Some(watcher), Body::Agent(message)) = (&mut self.watcher, &envelope.body) else { return };
         let findings = match message {
-            AgentMessage::Gossip { .. } => observer.check_incarnation(world, envelope.from),
-            AgentMessage::Election(message) => observer.check_promise(world, envelope, message),
+            AgentMessage::Gossip { .. } => watcher.check_incarnation(world, envelope.from),
+            AgentMessage::Election(message) => watcher.check_promise(world, envelope, message),
             AgentMessage::Fetch | AgentMessage::Topology(_) => None,
         };
         self.violations.report(world, findings.unwrap_or_default());
@@ -87,35 +87,35 @@ impl Checkers {
 
     /// Notes a new node. Its id may have belonged to a node that never joined.
     pub fn on_created(&mut self, node: NodeId) {
-        if let Some(observer) = &mut self.observer {
-            observer.memberships.on_created(node);
+        if let Some(watcher) = &mut self.watcher {
+            watcher.memberships.on_created(node);
         }
     }
 
     /// Checks a node that considers itself elected.
     pub fn on_elected(&mut self, world: &World, node: NodeId, term: u64) {
-        let Some(observer) = &mut self.observer else { return };
-        self.violations.report(world, observer.elections.on_elected(node, term, &world.topology.record().voters));
+        let Some(watcher) = &mut self.watcher else { return };
+        self.violations.report(world, watcher.elections.on_elected(node, term, &world.topology.record().voters));
     }
 
     /// Checks a topology that `node` knows to be committed.
     pub fn on_committed(&mut self, world: &World, node: NodeId, topology: &Topology) {
-        let Some(observer) = &mut self.observer else { return };
+        let Some(watcher) = &mut self.watcher else { return };
         let record = topology.record();
-        observer.floor = observer.floor.max(Some(record.cleared_before));
+        watcher.floor = watcher.floor.max(Some(record.cleared_before));
 
         // This has to be asked before `on_agreed` adds the topology to the chain.
-        let is_new = observer.moves.record(record.epoch) != Some(record);
-        self.violations.report(world, observer.moves.on_agreed(node, record));
+        let is_new = watcher.moves.record(record.epoch) != Some(record);
+        self.violations.report(world, watcher.moves.on_agreed(node, record));
 
         // A topology from the operator appoints voters, and declares the former ones dead.
         if node == OPERATOR {
-            let before = observer.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
+            let before = watcher.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
             let former = before.into_iter().flat_map(|before| &before.voters);
-            observer.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
+            watcher.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
         }
         if is_new {
-            self.violations.report(world, observer.on_stage(world, &self.acks, topology));
+            self.violations.report(world, watcher.on_stage(world, &self.acks, topology));
         }
     }
 
@@ -127,8 +127,8 @@ impl Checkers {
         message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
-        // Only the observer checks messages.
-        self.observer.as_ref()?;
+        // Only the watcher checks messages.
+        self.watcher.as_ref()?;
         let agent = world.agent(node)?;
         let AgentMessage::Election(message) = message else {
             return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
@@ -139,24 +139,24 @@ impl Checkers {
 
     /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
     pub fn after_message(&mut self, world: &World, node: NodeId, before: StateBefore) {
-        let Some(observer) = &mut self.observer else { return };
+        let Some(watcher) = &mut self.watcher else { return };
         let Some(agent) = world.agent(node) else { return };
         match before {
             StateBefore::Election { term, is_from_leader, state } => {
-                self.violations.report(world, observer.elections.on_message(node, term, &state, &voter_state(agent)));
+                self.violations.report(world, watcher.elections.on_message(node, term, &state, &voter_state(agent)));
                 self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
             }
             StateBefore::DamagedGossip(state) => {
                 self.violations
-                    .report(world, observer.memberships.on_damaged(node, &state, &gossip_state(world, agent)));
+                    .report(world, watcher.memberships.on_damaged(node, &state, &gossip_state(world, agent)));
             }
         }
     }
 
     /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
     pub fn after_event(&mut self, world: &World, node: NodeId, involves_agent: bool) {
-        let Some(observer) = &mut self.observer else { return };
-        self.violations.report(world, observer.check_epoch(world, node));
+        let Some(watcher) = &mut self.watcher else { return };
+        self.violations.report(world, watcher.check_epoch(world, node));
         if !involves_agent {
             return;
         }
@@ -168,35 +168,35 @@ impl Checkers {
 
         let Some(agent) = world.agent(node) else { return };
         let view = believed(agent, world.monotonic());
-        let epoch = observer.epochs.get(&node).copied();
+        let epoch = watcher.epochs.get(&node).copied();
         // A view that has not changed is checked again now and then, since the truth changes with time alone.
-        let recent = observer.checked_views.get(&node).filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
+        let recent = watcher.checked_views.get(&node).filter(|(at, ..)| !world.has_passed(*at, RECHECK_INTERVAL));
         if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
-            self.violations.report(world, observer.check_beliefs(world, node, &view));
-            observer.checked_views.insert(node, (world.now, epoch, view));
+            self.violations.report(world, watcher.check_beliefs(world, node, &view));
+            watcher.checked_views.insert(node, (world.now, epoch, view));
         }
     }
 
-    /// Turns the observer on or off.
+    /// Turns the watcher on or off.
     pub fn watch(&mut self, world: &World, on: bool) {
-        self.observer = on.then(|| {
-            let mut observer = Box::<Observer>::default();
-            observer.moves.insert(world.topology.record());
+        self.watcher = on.then(|| {
+            let mut watcher = Box::<Watcher>::default();
+            watcher.moves.insert(world.topology.record());
             for &node in world.nodes.keys() {
-                observer.elections.first_term = observer.elections.first_term.max(world.term_of(node));
-                // The observer has not seen how the node got its present versions.
-                let confirmations = observer.confirmed.entry(node).or_default();
+                watcher.elections.first_term = watcher.elections.first_term.max(world.term_of(node));
+                // The watcher has not seen how the node got its present versions.
+                let confirmations = watcher.confirmed.entry(node).or_default();
                 for (key, version) in &world.versions_at(node) {
                     confirmations.on_held(key, Some(*version));
                 }
             }
-            observer
+            watcher
         });
         self.on_faults_changed(world);
     }
 }
 
-impl Observer {
+impl Watcher {
     /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
     fn check_promise(&mut self, world: &World, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
         let from = sent.from;
@@ -260,7 +260,7 @@ impl Observer {
     fn check_epoch(&mut self, world: &World, node: NodeId) -> Option<Finding> {
         let replica = world.process(node)?.replica();
         let epoch = replica.topology_epoch();
-        // An epoch from before the observer was turned on has no record to compare with.
+        // An epoch from before the watcher was turned on has no record to compare with.
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
         let what = || format!("has adopted a topology of epoch {} that is not committed", epoch.0);

@@ -1,4 +1,4 @@
-//! Each check of the observer gets a planted fault that it must find.
+//! Each check of the watcher gets a planted fault that it must find.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// The invariants that the observer, and nobody else, has found violated.
+/// The invariants that the watcher, and nobody else, has found violated.
 fn caught(cluster: &Cluster) -> Vec<&str> {
     cluster.observers.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
 }
@@ -49,16 +49,16 @@ fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     );
 }
 
-/// Has the observer check a view of node A.
+/// Has the watcher check a view of node A.
 fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
-    let findings = cluster.observers.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.world, A, view);
+    let findings = cluster.observers.checkers.watcher.as_mut().unwrap().check_beliefs(&cluster.world, A, view);
     cluster.observers.checkers.violations.report(&cluster.world, findings);
 }
 
 #[test]
 fn healthy_cluster_passes_all_checks() {
     let cluster = cluster();
-    let watch = cluster.observers.checkers.observer.as_ref().unwrap();
+    let watch = cluster.observers.checkers.watcher.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
     assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !electing(&cluster.world).is_empty());
 }
@@ -188,9 +188,9 @@ fn drop_requires_confirmed_or_lost_copies() {
         level: Level::Quorum,
     };
     let check = |cluster: &Cluster| {
-        let mut observer = Observer::default();
-        observer.moves.insert(cluster.world.topology.record());
-        observer
+        let mut watcher = Watcher::default();
+        watcher.moves.insert(cluster.world.topology.record());
+        watcher
             .check_dropped(&cluster.world, &cluster.observers.checkers.acks, copy, |_| None)
             .map(|finding| finding.invariant)
     };
@@ -210,7 +210,7 @@ fn detects_incomplete_copy_stage() {
     while cluster.ring_change().is_some_and(|(stage, _)| stage != "copying") {
         assert!(cluster.step());
     }
-    // As if it were over, for an observer who has seen nothing of it.
+    // As if it were over, for a watcher who has seen nothing of it.
     let mut record = cluster.world.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
@@ -224,14 +224,14 @@ fn crashed_joiner_copies_count_if_durable() {
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
     while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
-        to_copy.clone_from(&cluster.observers.checkers.observer.as_ref().unwrap().to_copy);
+        to_copy.clone_from(&cluster.observers.checkers.watcher.as_ref().unwrap().to_copy);
         assert!(cluster.step());
     }
     let topology = Arc::clone(&cluster.world.topology);
     let again = |cluster: &mut Cluster| {
-        let observer = cluster.observers.checkers.observer.as_mut().unwrap();
-        observer.to_copy.clone_from(&to_copy);
-        let findings = observer.on_stage(&cluster.world, &cluster.observers.checkers.acks, &topology);
+        let watcher = cluster.observers.checkers.watcher.as_mut().unwrap();
+        watcher.to_copy.clone_from(&to_copy);
+        let findings = watcher.on_stage(&cluster.world, &cluster.observers.checkers.acks, &topology);
         cluster.observers.checkers.violations.report(&cluster.world, findings);
         caught(cluster).len()
     };

@@ -75,12 +75,12 @@ impl Confirmations {
 
 impl Checkers {
     fn confirmations(&mut self, node: NodeId) -> Option<&mut Confirmations> {
-        Some(self.observer.as_mut()?.confirmed.entry(node).or_default())
+        Some(self.watcher.as_mut()?.confirmed.entry(node).or_default())
     }
 
     /// Returns true if `node` has ever held this version of `key`, or a newer one.
     pub(super) fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        let known = self.observer.as_ref().and_then(|observer| observer.confirmed.get(&node)?.keys.get(key));
+        let known = self.watcher.as_ref().and_then(|watcher| watcher.confirmed.get(&node)?.keys.get(key));
         known.is_some_and(|known| known.ever >= Some(version))
     }
 
@@ -91,9 +91,9 @@ impl Checkers {
         let node = envelope.from;
         let request = (envelope.to, envelope.request_id);
 
-        // One answer can confirm many versions. Each pass borrows the observer anew, since `lacks` needs all of `self`.
-        while let Some(observer) = &mut self.observer {
-            let confirmations = observer.confirmed.entry(node).or_default();
+        // One answer can confirm many versions. Each pass borrows the watcher anew, since `lacks` needs all of `self`.
+        while let Some(watcher) = &mut self.watcher {
+            let confirmations = watcher.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
                 if world.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
@@ -114,11 +114,11 @@ impl Checkers {
                     let what = format!("confirms {version} of {}, but does not hold it", shown(&key));
                     self.violations.report(world, [Finding::new("KV-2", &[node], what)]);
                 }
-            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
+            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= watcher.floor {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
-                    observer.overtaken.entry(operation).or_default().insert(version, world.now);
+                    watcher.overtaken.entry(operation).or_default().insert(version, world.now);
                 }
             }
         }
@@ -130,14 +130,14 @@ impl Checkers {
         if held >= Some(version) {
             return false;
         }
-        let Some(observer) = &self.observer else { return false };
+        let Some(watcher) = &self.watcher else { return false };
 
         let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, world.latest_clock()));
         let cleared_there = world.topology_at(node).map(|topology| topology.record().cleared_before);
         let is_cleared = Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
         // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.
         let is_gone = (held.is_none() && is_deleted) || is_cleared;
-        !is_gone && observer.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
+        !is_gone && watcher.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
     }
 
     /// Notes that the power of a node has failed.
@@ -187,13 +187,13 @@ impl Checkers {
 
     /// Returns the losses of a running node that no injected fault explains.
     pub fn losses_of(&self, world: &World, node: NodeId) -> Vec<Finding> {
-        let (Some(observer), Some(store)) = (&self.observer, world.store(node)) else { return Vec::new() };
+        let (Some(watcher), Some(store)) = (&self.watcher, world.store(node)) else { return Vec::new() };
         let mut findings = Vec::new();
-        if store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
+        if store.failure().is_some() && watcher.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
             findings.push(Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault"));
         }
 
-        let Some(confirmations) = observer.confirmed.get(&node) else { return findings };
+        let Some(confirmations) = watcher.confirmed.get(&node) else { return findings };
         for (key, known) in &confirmations.keys {
             if let Some(due) = known.due
                 && self.lacks(world, node, key, due)
@@ -212,7 +212,7 @@ impl Checkers {
     pub fn on_restored(&mut self, world: &World, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
-        let (Some(observer), Some(process)) = (&self.observer, world.process(node)) else { return };
+        let (Some(watcher), Some(process)) = (&self.watcher, world.process(node)) else { return };
 
         let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
             let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
@@ -221,7 +221,7 @@ impl Checkers {
             self.lacks(world, node, key, (write.version, epoch))
                 && owners.len() > 1
                 && owners.as_slice().iter().all(keeps)
-                && observer.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
+                && watcher.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
         });
         let what = |key| format!("counts as restored, but lacks the last acknowledged write of {}", shown(key));
         self.violations.report(world, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
@@ -230,8 +230,8 @@ impl Checkers {
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
     /// version of each key on the other nodes.
     pub fn on_forced_removal(&mut self, world: &World, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
-        // Only the observer knows which versions a node has ever held.
-        if self.observer.is_none() {
+        // Only the watcher knows which versions a node has ever held.
+        if self.watcher.is_none() {
             return;
         }
 

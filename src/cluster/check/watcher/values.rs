@@ -1,4 +1,4 @@
-//! Feeds the [`ValueChecker`] with the answers to clients, and, if the observer is on, with the versions on replicas.
+//! Feeds the [`ValueChecker`] with the answers to clients, and, if the watcher is on, with the versions on replicas.
 //!
 //! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
@@ -55,7 +55,7 @@ impl Checkers {
                 || self.acks.has_lost(*node, key, version)
         };
 
-        let owners = self.observer.as_ref().and_then(|observer| observer.moves.stable_owners(epoch, key.token()));
+        let owners = self.watcher.as_ref().and_then(|watcher| watcher.moves.stable_owners(epoch, key.token()));
         let confirmed = owners.iter().flat_map(Replicas::as_slice).filter(|node| answer.confirmed.contains(**node));
         let holders: Replicas = confirmed.copied().filter(holds).collect();
         self.violations.report(world, self.values.on_stored(&write, owners, |node| holders.contains(node)));
@@ -84,10 +84,10 @@ impl Checkers {
 
     /// KV-5: checks the version that a coordinator is about to return to its client.
     pub fn on_returned(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, version: Version) {
-        let Some(observer) = &self.observer else { return };
+        let Some(watcher) = &self.watcher else { return };
         let read = claim(node, answer, version);
         let holds = |node| self.has_held(node, read.key, version);
-        let sets = || observer.moves.write_sets(read.epoch, read.key.token());
+        let sets = || watcher.moves.write_sets(read.epoch, read.key.token());
 
         // ONE is a majority of a single replica, but not of the two that it takes over from.
         let is_majority = sets().all(|owners| 2 * asked(read.level, &owners) > owners.len());
@@ -126,7 +126,7 @@ impl Checkers {
 
     /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
     pub fn check_entry(&mut self, world: &World, node: NodeId, key: &Key, entry: &Entry) {
-        if self.observer.is_some() && !self.acks.is_written(key, entry, world.latest_clock()) {
+        if self.watcher.is_some() && !self.acks.is_written(key, entry, world.latest_clock()) {
             let key = shown(key);
             let version = entry.version;
             let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
@@ -159,18 +159,18 @@ impl Checkers {
         versions: Vec<IncomingVersion>,
     ) {
         for IncomingVersion { key, version, epoch, is_put, before } in versions {
-            let (Some(observer), Some(process)) = (&mut self.observer, world.process(node)) else { return };
+            let (Some(watcher), Some(process)) = (&mut self.watcher, world.process(node)) else { return };
             let after = world.version_at(node, &key);
-            let confirmations = observer.confirmed.entry(node).or_default();
+            let confirmations = watcher.confirmed.entry(node).or_default();
             self.violations.report(world, self.values.on_merged(node, before, after));
             if after != before {
                 confirmations.on_held(&key, after);
-                let misplaced = observer.moves.on_taken(node, process.replica().topology_epoch(), key.token());
+                let misplaced = watcher.moves.on_taken(node, process.replica().topology_epoch(), key.token());
                 self.violations.report(world, misplaced);
             }
 
             // The answer to a page does not say which of its versions a floor has refused.
-            if is_put || after.is_some() || Some(version) > observer.floor {
+            if is_put || after.is_some() || Some(version) > watcher.floor {
                 confirmations.unanswered.push((request, key, (version, epoch)));
             }
         }
@@ -178,8 +178,8 @@ impl Checkers {
 
     /// KV-10: checks the version that a coordinator gives a write of `key`.
     pub fn check_new_version(&mut self, world: &World, node: NodeId, key: &Key, version: Version) {
-        let Checkers { observer, values, violations, .. } = self;
-        if observer.is_some() && !world.is_served {
+        let Checkers { watcher, values, violations, .. } = self;
+        if watcher.is_some() && !world.is_served {
             let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
             violations.report(world, values.on_new_version(node, version, held));
         }
@@ -187,13 +187,13 @@ impl Checkers {
 
     /// KV-6: checks a put that has definitely failed.
     pub fn check_failed_put(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
-        let Checkers { observer, values, violations, acks, .. } = self;
+        let Checkers { watcher, values, violations, acks, .. } = self;
         let Some(Entry { version, .. }) = answer.written else { return };
         acks.on_failed(&answer.key, version);
 
         // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
         if world.network.counts().duplicated == 0 && !world.is_served {
-            let holds = |node: &NodeId| observer.is_some() && world.version_at(*node, &answer.key) == Some(version);
+            let holds = |node: &NodeId| watcher.is_some() && world.version_at(*node, &answer.key) == Some(version);
             let holders: Vec<NodeId> = world.nodes.keys().copied().filter(holds).collect();
             violations.report(world, values.on_failed(node, version, &holders));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Observer;
+use super::Watcher;
 use super::values::{claim, replica_at_epoch};
 use crate::cluster::check::Checkers;
 use crate::cluster::check::ack_history::AckHistory;
@@ -20,18 +20,18 @@ pub(super) type VersionToCopy = (Key, Version, BTreeMap<NodeId, u64>);
 impl Checkers {
     /// MOVE-1: checks a write that a coordinator is about to acknowledge.
     pub fn on_acknowledged(&mut self, world: &World, coordinator: NodeId, answer: &ClientAnswer) {
-        let (Some(observer), Some(entry)) = (&mut self.observer, &answer.written) else { return };
+        let (Some(watcher), Some(entry)) = (&mut self.watcher, &answer.written) else { return };
         let write = claim(coordinator, answer, entry.version);
         let QuorumClaim { key, version, epoch, .. } = write;
 
         // A clear or a repair may have deleted it since the node confirmed it.
         let is_deleted =
-            |replica: &Replica| Some(version) <= observer.floor && replica.knows_deleted(key, version).is_some();
+            |replica: &Replica| Some(version) <= watcher.floor && replica.knows_deleted(key, version).is_some();
         // A new owner drops a version below its donor's floor when it inherits that floor as a promise. The old owners
         // confirm such a version only if all of them have it or a newer one, so the copy brings the key back.
         let awaits_copy = |replica: &Replica| {
             let promises = replica.store().floors(&[TokenRange::single(key.token())]);
-            Some(version) <= observer.floor
+            Some(version) <= watcher.floor
                 && replica.topology().stage() == Some(Stage::Copying)
                 && !answer.planned.replicas.contains(replica.id())
                 && promises.iter().any(|piece| version <= piece.promised)
@@ -45,15 +45,15 @@ impl Checkers {
                 || self.acks.may_have_lost(world, node, key, version)
         };
 
-        let findings = observer.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
+        let findings = watcher.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
         self.violations.report(world, findings);
     }
 
     /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to drop.
     pub fn before_request(&mut self, world: &World, node: NodeId, request: &Request) {
-        let Some(observer) = &mut self.observer else { return };
+        let Some(watcher) = &mut self.watcher else { return };
         if let Request::Promise { version, .. } = request {
-            observer.floor = observer.floor.max(Some(*version));
+            watcher.floor = watcher.floor.max(Some(*version));
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
@@ -61,12 +61,12 @@ impl Checkers {
         let on_disk = durable_versions(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
-            self.violations.report(world, observer.check_dropped(world, &self.acks, copy, |node| on_disk(node, &key)));
+            self.violations.report(world, watcher.check_dropped(world, &self.acks, copy, |node| on_disk(node, &key)));
         }
     }
 }
 
-impl Observer {
+impl Watcher {
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
     pub(super) fn on_stage(&mut self, world: &World, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
         let epoch = topology.epoch();
