@@ -1,4 +1,4 @@
-//! The cluster's way to its [checkers](super::check).
+//! The commands that run the [checkers](super::check), and report their findings.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use super::admin::settle::is_settled;
 use super::check::convergence::unfinished_work;
 use super::check::probes::Probe;
 use super::check::state::StateCheck;
+use super::observers::Observers;
 use crate::api::CheckReport;
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Time, Version};
@@ -32,10 +33,11 @@ impl Cluster {
 
     /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
     pub(crate) fn is_at_rest(&self) -> bool {
-        let all = || self.world.nodes.keys().copied();
-        let is_believed = |node| all().all(|observer| observer == node || self.world.is_believed_alive(observer, node));
-        let is_quiet = self.changes.progress(&self.world).is_none() && self.world.faults.slow_until <= self.world.now;
-        is_quiet && all().all(|node| is_settled(&self.world, node) && is_believed(node))
+        let world = &self.world;
+        let all = || world.nodes.keys().copied();
+        let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
+        let is_quiet = self.changes.progress(world).is_none() && world.faults.slow_until <= world.now;
+        is_quiet && all().all(|node| is_settled(world, node) && is_believed(node))
     }
 }
 
@@ -61,15 +63,17 @@ impl Cluster {
     /// Returns the number of hits of each probe since the watcher was [turned on](Cluster::watch). Probes without a hit
     /// are left out.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(watcher) = &self.observers.checkers.watcher else { return BTreeMap::new() };
+        let world = &self.world;
+        let Observers { checkers, metrics, .. } = &self.observers;
+        let Some(watcher) = &checkers.watcher else { return BTreeMap::new() };
         // The cluster counts these anyway, so they are not hit one by one.
         let counted = [
-            (Probe::ReadRepair, self.observers.metrics.read_repairs),
-            (Probe::HintExpired, self.observers.metrics.hint_counts(&self.world).ended(HintOutcome::Expired)),
-            (Probe::NoRoomForHint, self.observers.metrics.hint_counts(&self.world).ended(HintOutcome::NoRoom)),
-            (Probe::Cleared, u64::from(self.world.topology.record().cleared_before > Version::ZERO)),
-            (Probe::LostToSkew, self.observers.checkers.acks.lost_to_skew.count),
-            (Probe::StaleAtOne, self.observers.checkers.values.stale),
+            (Probe::ReadRepair, metrics.read_repairs),
+            (Probe::HintExpired, metrics.hint_counts(world).ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, metrics.hint_counts(world).ended(HintOutcome::NoRoom)),
+            (Probe::Cleared, u64::from(world.topology.record().cleared_before > Version::ZERO)),
+            (Probe::LostToSkew, checkers.acks.lost_to_skew.count),
+            (Probe::StaleAtOne, checkers.values.stale),
         ];
         counted.into_iter().filter(|(_, count)| *count > 0).chain(watcher.probes.clone()).collect()
     }

@@ -64,14 +64,15 @@ impl Cluster {
 
     /// Returns the figures of balance, caches and logs. O(keys).
     pub fn stats(&self) -> StatsReport {
-        let members = self.world.topology.nodes();
-        let nodes = self.world.nodes.iter().map(|(&id, host)| {
+        let world = &self.world;
+        let members = world.topology.nodes();
+        let nodes = world.nodes.iter().map(|(&id, host)| {
             let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
             let replica = host.process.as_ref().map(|process| process.replica());
-            let report = NodeReport::of(self.world.label(id), self.world.state(id), tokens, replica);
-            (id, NodeReport { faults: self.world.faults_of(id), ..report })
+            let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
+            (id, NodeReport { faults: world.faults_of(id), ..report })
         });
-        StatsReport::of(nodes, &self.world.stored_keys(), self.world.topology.ring(), self.world.clients.counts())
+        StatsReport::of(nodes, &world.stored_keys(), world.topology.ring(), world.clients.counts())
     }
 
     /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
@@ -79,12 +80,13 @@ impl Cluster {
     /// # Errors
     /// E130 for an invalid key, E135 if there are no nodes.
     pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
-        self.world.locate(key)?;
+        let world = &self.world;
+        world.locate(key)?;
         let key = Key::new(key)?;
 
         // A replica that a write is about to reach should not be shown as missing the key.
         let mut writes: Vec<(NodeId, Version)> = Vec::new();
-        for (coordinator, process) in self.world.processes() {
+        for (coordinator, process) in world.processes() {
             for task in process.node.tasks() {
                 if let Some((written, version)) = task.write()
                     && *written == key
@@ -95,12 +97,12 @@ impl Cluster {
         }
 
         let copy = |&id: &NodeId| {
-            let node = self.world.label(id);
-            let held = self.world.held_of(id, &key);
+            let node = world.label(id);
+            let held = world.held_of(id, &key);
             let is_sent = |&(from, version): &(NodeId, Version)| {
                 held.map(|(held, _)| held) < Some(version)
-                    && self.world.is_responsive(id)
-                    && !self.world.are_partitioned(from, id)
+                    && world.is_responsive(id)
+                    && !world.are_partitioned(from, id)
             };
 
             // Reading a version that is not in the log yet would write it, and so change the run.
@@ -111,9 +113,9 @@ impl Cluster {
             if is_arriving {
                 return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None };
             }
-            ReplicaCopy::of(node, self.world.store(id).and_then(|store| store.peek(&key).ok()), self.world.now)
+            ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
         };
-        Ok(self.world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
+        Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
     /// Returns each member as `nodetool status` shows it, sorted by label.

@@ -19,30 +19,28 @@ use crate::types::NodeId;
 impl Cluster {
     /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
     pub fn leader(&self) -> LeaderReport {
-        let leaders = observers(&self.world).filter(|(_, agent)| agent.election().is_leader());
-        let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.world.term_of(*id));
-        let newest =
-            observers(&self.world).map(|(id, _)| self.world.term_of(id)).max().unwrap_or(self.world.ready_term);
-        let term = leader.map_or(newest, |id| self.world.term_of(id));
+        let world = &self.world;
+        let leaders = observers(world).filter(|(_, agent)| agent.election().is_leader());
+        let leader = leaders.map(|(id, _)| id).max_by_key(|id| world.term_of(*id));
+        let newest = observers(world).map(|(id, _)| world.term_of(id)).max().unwrap_or(world.ready_term);
+        let term = leader.map_or(newest, |id| world.term_of(id));
 
         // The term must match too, because one node may lead in several terms.
         let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
-        let (informed, others): (Vec<_>, Vec<_>) = observers(&self.world).partition(|(_, agent)| knows(agent));
+        let (informed, others): (Vec<_>, Vec<_>) = observers(world).partition(|(_, agent)| knows(agent));
 
-        let voters = self.world.topology.record().voters.iter();
-        let members = self.world.ring_members().iter().map(|member| &member.id);
+        let voters = world.topology.record().voters.iter();
+        let members = world.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: leader.map(|id| self.world.label(id)),
-            is_ready: leader.is_some_and(|leader| self.world.is_ready_to_lead(leader)),
+            leader: leader.map(|id| world.label(id)),
+            is_ready: leader.is_some_and(|leader| world.is_ready_to_lead(leader)),
             term,
-            epoch: self.world.topology.epoch(),
-            voters: voters
-                .map(|voter| VoterReport { id: self.world.label(*voter), state: self.world.state(*voter) })
-                .collect(),
-            lost_votes: self.world.labels_of(members.filter(|id| self.world.has_lost_vote(**id))),
-            known_to: self.world.labels_of(informed.iter().map(|(id, _)| id)),
-            others: others.into_iter().map(|(id, agent)| leader_view(&self.world, id, agent)).collect(),
-            absence: leader.is_none().then(|| self.changes.no_leader_reason(&self.world)),
+            epoch: world.topology.epoch(),
+            voters: voters.map(|voter| VoterReport { id: world.label(*voter), state: world.state(*voter) }).collect(),
+            lost_votes: world.labels_of(members.filter(|id| world.has_lost_vote(**id))),
+            known_to: world.labels_of(informed.iter().map(|(id, _)| id)),
+            others: others.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
+            absence: leader.is_none().then(|| self.changes.no_leader_reason(world)),
         }
     }
 
@@ -52,18 +50,19 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        let only = seen_by.map(|label| find_observer(&self.world, label)).transpose()?;
+        let world = &self.world;
+        let only = seen_by.map(|label| find_observer(world, label)).transpose()?;
         let observers: Vec<_> = match only {
             Some(only) => vec![only],
-            None => observers(&self.world).collect(),
+            None => observers(world).collect(),
         };
 
         let mut rows = BTreeMap::new();
         for &(observer, agent) in &observers {
-            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(self.world.monotonic()) {
-                let id = label.map_or_else(|| self.world.label(node), |label| label.to_string());
+            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(world.monotonic()) {
+                let id = label.map_or_else(|| world.label(node), |label| label.to_string());
                 let state = state.name();
-                let as_seen_by = self.world.label(observer);
+                let as_seen_by = world.label(observer);
                 rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }
         }
@@ -71,14 +70,14 @@ impl Cluster {
         // The notes name the views that are missing, which matters only if all views were asked for.
         let mut notes = Vec::new();
         if seen_by.is_none() {
-            notes = down_note(&self.world.down_nodes(), "its view is not shown", "their views are not shown");
-            let paused = self.world.processes().filter(|(id, _)| self.world.faults.is_paused(*id));
-            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.world.label(id))));
+            notes = down_note(&world.down_nodes(), "its view is not shown", "their views are not shown");
+            let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
+            notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", world.label(id))));
         }
 
         Ok(MembersReport {
             members: rows.into_values().collect(),
-            leaders: observers.into_iter().map(|(id, agent)| leader_view(&self.world, id, agent)).collect(),
+            leaders: observers.into_iter().map(|(id, agent)| leader_view(world, id, agent)).collect(),
             seen_by: seen_by.map(str::to_owned),
             notes,
         })
@@ -90,11 +89,12 @@ impl Cluster {
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let (observer, agent) = find_observer(&self.world, label)?;
-        let topology = self.world.topology_at(observer).unwrap_or_else(|| self.world.empty_topology());
-        let views = agent.view(self.world.monotonic());
+        let world = &self.world;
+        let (observer, agent) = find_observer(world, label)?;
+        let topology = world.topology_at(observer).unwrap_or_else(|| world.empty_topology());
+        let views = agent.view(world.monotonic());
         let shares = shares(topology.ring(), usize::MAX);
-        let own_log_bytes = self.world.store(observer).map(|store| store.stats().log_bytes);
+        let own_log_bytes = world.store(observer).map(|store| store.stats().log_bytes);
         let vitality = |id: NodeId| match views.iter().find(|view| view.node == id) {
             // Incarnation 0 means that the observer has never heard from the member.
             Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
@@ -109,7 +109,7 @@ impl Cluster {
             load_bytes: if member.id == observer { own_log_bytes } else { None },
             tokens: member.vnodes,
             owns: shares.get(&member.id).copied().unwrap_or_default(),
-            host_id: self.world.config.host_id(&member.label),
+            host_id: world.config.host_id(&member.label),
             is_recovering: agent.membership().self_report(member.id).condition.recovering,
             faults: Vec::new(),
         });

@@ -1,4 +1,4 @@
-//! The cluster's way to its [records](super::record): the trace, the metrics and the recording for the page.
+//! The commands that read the [records](super::record): the trace, the metrics and the recording for the page.
 
 use super::Cluster;
 use super::record::explain::event_report;

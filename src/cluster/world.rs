@@ -45,7 +45,7 @@ use crate::types::{ErrorCode, NodeId, Time, Version};
 /// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
 pub(crate) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
 
-/// The state of a cluster at one moment: hosts, network and faults. Only the [`Cluster`](super::Cluster) changes it.
+/// The state of a cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) config: ClusterConfig,

@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
 use super::validate::{check_ready, check_survivors, joiner, removal};
-use super::voters::{appoint_voters, has_forgotten_join, hurry_election, tell_of_appointment};
+use super::voters::{appoint_voters, has_forgotten_join, hurry_election, is_stranded, tell_of_appointment};
 use super::wait::{WaitTimer, poll_change, poll_idle_leader, poll_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
@@ -85,12 +85,7 @@ impl AdminJob {
                 let (id, report) = cluster.restart_process(&label)?;
                 tell_of_appointment(cluster, id);
 
-                let is_current =
-                    cluster.world.topology_at(id).is_some_and(|own| own.epoch() >= cluster.world.topology.epoch());
-                let is_voter = cluster.world.topology.record().voters.contains(&id);
-                if (cluster.world.nodes.len() == 1 && !(is_current && is_voter))
-                    || has_forgotten_join(&cluster.world, id)
-                {
+                if is_stranded(&cluster.world, id) || has_forgotten_join(&cluster.world, id) {
                     // No other node is left to tell it the topology or to make it a voter.
                     appoint_voters(cluster)?;
                     state = AdminState::Electing;
@@ -115,14 +110,8 @@ impl AdminJob {
             }
         };
 
-        Ok(AdminJob {
-            work,
-            state,
-            timer: WaitTimer::new(cluster.world.now),
-            started: cluster.world.now,
-            submitted: None,
-            end,
-        })
+        let started = cluster.world.now;
+        Ok(AdminJob { work, state, timer: WaitTimer::new(started), started, submitted: None, end })
     }
 
     /// Runs a command until the leader has begun its change.
@@ -152,9 +141,11 @@ impl AdminJob {
         // A job also waits for the tasks that its change has caused, but not for the change of the next job.
         let is_over = self.has_ended() && !matches!(cluster.changes.running_kind(), Some(ChangeKind::Task(_)));
         let waited = ready!(poll_change(cluster, &mut self.timer, is_over));
+
+        let world = &cluster.world;
         // If the job's own change has ended, its result counts, even if the wait for the tasks has failed.
         let Some(end) = self.end.take() else {
-            return Poll::Ready(Err(waited.err().unwrap_or_else(|| cluster.changes.no_leader(&cluster.world))));
+            return Poll::Ready(Err(waited.err().unwrap_or_else(|| cluster.changes.no_leader(world))));
         };
 
         Poll::Ready(match (end, &self.work) {
@@ -162,15 +153,14 @@ impl AdminJob {
             (ChangeEnd::Members(result), _) => result.map(AdminResult::Removed),
             (ChangeEnd::Data(ChangeOutcome::Complete(_)), AdminWork::Clear { keys }) => Ok(AdminResult::Cleared(*keys)),
             (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), AdminWork::Clear { .. }) => {
-                Err(Error::ChangeAborted { label: cluster.world.label(silent) })
+                Err(Error::ChangeAborted { label: world.label(silent) })
             }
             (ChangeEnd::Data(ChangeOutcome::Complete(moved)), _) => {
-                let report =
-                    RepairReport::of(&moved, |node| cluster.world.label(node), cluster.world.now.since(self.started));
+                let report = RepairReport::of(&moved, |node| world.label(node), world.now.since(self.started));
                 Ok(AdminResult::Repaired(report))
             }
             (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), _) => {
-                Err(Error::NodeDown { label: cluster.world.label(silent) })
+                Err(Error::NodeDown { label: world.label(silent) })
             }
         })
     }

@@ -24,25 +24,25 @@ pub(in crate::cluster) fn poll_settled(
     tasks_before: u64,
     timer: &mut WaitTimer,
 ) -> Poll<Result<Vec<String>, Error>> {
+    let world = &cluster.world;
     // The leader may never hear of a node, for example behind a partition, so that part of the wait has a timeout.
-    let may_hear = cluster.world.now.since(timer.since) < LEADER_TIMEOUT;
-    let is_over = !is_settling(&cluster.world, &cluster.changes, started, may_hear);
+    let may_hear = world.now.since(timer.since) < LEADER_TIMEOUT;
+    let is_over = !is_settling(world, &cluster.changes, started, may_hear);
     let result = ready!(poll_change(cluster, timer, is_over));
 
     let tasks = cluster.changes.tasks_since(tasks_before);
-    let mut notes: Vec<_> =
-        tasks.iter().filter_map(|(task, outcome)| task_note(&cluster.world, *task, outcome)).collect();
+    let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| task_note(world, *task, outcome)).collect();
 
-    let unsettled = started.iter().copied().filter(|id| !is_settled(&cluster.world, *id));
+    let unsettled = started.iter().copied().filter(|id| !is_settled(world, *id));
     let blocker = match result {
         Ok(()) => {
             // A node for which a task has ended needs no second note.
             let ignored = unsettled.clone().filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
-            notes.extend(ignored.map(|id| waiting_note(&cluster.world, id)));
+            notes.extend(ignored.map(|id| waiting_note(world, id)));
             None
         }
         Err(Error::NoLeader { .. } | Error::ChangeHasNoLeader { .. }) => {
-            notes.extend(started.iter().map(|id| waiting_note(&cluster.world, *id)));
+            notes.extend(started.iter().map(|id| waiting_note(world, *id)));
             None
         }
         Err(Error::ChangeBlocked { label, percent }) => Some((percent, format!("{label}: restart {label}"))),
@@ -56,7 +56,7 @@ pub(in crate::cluster) fn poll_settled(
 
     if let Some((percent, needs)) = blocker {
         let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
-        notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", cluster.world.label(id))));
+        notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", world.label(id))));
     }
     Poll::Ready(Ok(notes))
 }

@@ -67,3 +67,10 @@ pub(super) fn has_forgotten_join(world: &World, id: NodeId) -> bool {
     let is_only_member = matches!(world.ring_members(), [member] if member.id == id);
     host.has_lost_unnoticed && is_only_member && newest < world.topology.epoch()
 }
+
+/// Returns true if `id` is the only node, and lacks the newest topology or a vote in it.
+pub(super) fn is_stranded(world: &World, id: NodeId) -> bool {
+    let is_current = world.topology_at(id).is_some_and(|own| own.epoch() >= world.topology.epoch());
+    let is_voter = world.topology.record().voters.contains(&id);
+    world.nodes.len() == 1 && !(is_current && is_voter)
+}

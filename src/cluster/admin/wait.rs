@@ -41,10 +41,11 @@ pub(in crate::cluster) fn await_leader(cluster: &mut Cluster) -> Result<NodeId, 
 
 /// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
 pub(in crate::cluster) fn poll_leader(cluster: &Cluster, since: Time) -> Poll<Result<NodeId, Error>> {
-    match cluster.world.ready_leader() {
+    let world = &cluster.world;
+    match world.ready_leader() {
         Some(leader) => Poll::Ready(Ok(leader)),
-        None if cluster.world.missing_voters().is_empty() && may_wait(cluster, since) => Poll::Pending,
-        None => Poll::Ready(Err(cluster.changes.no_leader(&cluster.world))),
+        None if world.missing_voters().is_empty() && may_wait(cluster, since) => Poll::Pending,
+        None => Poll::Ready(Err(cluster.changes.no_leader(world))),
     }
 }
 
@@ -86,24 +87,25 @@ pub(in crate::cluster) fn poll_change(
     timer: &mut WaitTimer,
     is_over: bool,
 ) -> Poll<Result<(), Error>> {
+    let world = &cluster.world;
     if is_over {
         return Poll::Ready(Ok(()));
     }
-    if let Some(error) = cluster.changes.blocked(&cluster.world) {
+    if let Some(error) = cluster.changes.blocked(world) {
         return Poll::Ready(Err(error));
     }
 
     // The wait for a leader counts from the last time that one ran a change.
     // Otherwise a long change would time out as soon as it lost its leader.
-    if cluster.world.ready_leader().is_some() && cluster.changes.progress(&cluster.world).is_some() {
-        timer.last_led = cluster.world.now;
-    } else if cluster.world.now.since(timer.last_led) > LEADER_TIMEOUT || !cluster.world.missing_voters().is_empty() {
-        return Poll::Ready(Err(cluster.changes.no_leader(&cluster.world)));
+    if world.ready_leader().is_some() && cluster.changes.progress(world).is_some() {
+        timer.last_led = world.now;
+    } else if world.now.since(timer.last_led) > LEADER_TIMEOUT || !world.missing_voters().is_empty() {
+        return Poll::Ready(Err(cluster.changes.no_leader(world)));
     }
 
     let is_clear = matches!(cluster.changes.running_kind(), Some(ChangeKind::Clear(_)));
-    if cluster.world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
-        return Poll::Ready(Err(Error::ChangeUnfinished { percent: cluster.changes.change_percent(&cluster.world) }));
+    if world.now.since(timer.since) > CHANGE_TIMEOUT || (cluster.is_interrupted() && !is_clear) {
+        return Poll::Ready(Err(Error::ChangeUnfinished { percent: cluster.changes.percent(world) }));
     }
     Poll::Pending
 }

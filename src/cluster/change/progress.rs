@@ -46,7 +46,7 @@ impl ChangeLog {
         Some(ChangeUnderWay { stage, percent, what })
     }
 
-    pub fn change_percent(&self, world: &World) -> u8 {
+    pub fn percent(&self, world: &World) -> u8 {
         self.progress(world).map_or(0, |(_, percent)| percent)
     }
 
@@ -58,7 +58,7 @@ impl ChangeLog {
 
     /// Returns the error for a command that finds a change in progress.
     pub fn busy(&self, world: &World) -> Error {
-        self.blocked(world).unwrap_or(Error::ChangeInProgress { percent: self.change_percent(world) })
+        self.blocked(world).unwrap_or(Error::ChangeInProgress { percent: self.percent(world) })
     }
 
     /// Returns an error if the running change waits only for nodes that the operator has to bring back.
@@ -76,7 +76,7 @@ impl ChangeLog {
             return None;
         }
 
-        let percent = self.change_percent(world);
+        let percent = self.percent(world);
         Some(match &Vec::from_iter(awaited)[..] {
             &[id] if has_failed(id) => Error::ChangeBlocked { label: world.label(id), percent },
             &[id] if world.faults.is_paused(id) => Error::ChangePaused { label: world.label(id), percent },

@@ -77,11 +77,12 @@ impl StateCheck<'_> {
 
     /// Returns a note for each circumstance that limits the check.
     fn check_limits(&self) -> Vec<String> {
+        let world = self.world;
         let one = "data that only it holds is not checked";
         let many = "data that only they hold is not checked";
-        let mut notes = Vec::from_iter(down_note(&self.world.down_nodes(), one, many));
-        for (id, label, _) in self.world.running() {
-            if !self.world.is_readable(id) {
+        let mut notes = Vec::from_iter(down_note(&world.down_nodes(), one, many));
+        for (id, label, _) in world.running() {
+            if !world.is_readable(id) {
                 notes.push(failed_log(label));
             }
         }
@@ -89,11 +90,11 @@ impl StateCheck<'_> {
         if let Some((stage, percent)) = self.ring_change {
             notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
         }
-        let in_flight = self.world.clients.counts().in_flight;
+        let in_flight = world.clients.counts().in_flight;
         if in_flight > 0 {
             notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
         }
-        let faults: Vec<String> = self.world.faults().iter().map(ToString::to_string).collect();
+        let faults: Vec<String> = world.faults().iter().map(ToString::to_string).collect();
         if !faults.is_empty() {
             notes.push(format!("active faults: {}; heal clears them", faults.join("; ")));
         }
@@ -112,19 +113,19 @@ impl StateCheck<'_> {
 
     /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
     fn check_counters(&self) -> Vec<Option<String>> {
+        let world = self.world;
         let hints = &self.hints;
         let equation = "HINT-1 hints created = delivered + expired + dropped + pending";
         let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
         let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
 
-        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.world.network.counts();
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = world.network.counts();
         let accounted = delivered + dropped + in_flight;
         equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
-        let queued =
-            self.world.queue.iter().chain(self.world.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        let queued = world.queue.iter().chain(world.faults.waiting()).filter(|event| event.is_in_flight()).count();
         equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
 
-        let counts = self.world.clients.counts();
+        let counts = world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
         equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
         let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
@@ -134,11 +135,11 @@ impl StateCheck<'_> {
 
         let mut reads = 0;
         let mut served = 0;
-        for (id, label, process) in self.world.running() {
+        for (id, label, process) in world.running() {
             let stats = process.replica().store().stats();
             equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
             // A failed log counts reads that it does not serve.
-            if self.world.is_readable(id) {
+            if world.is_readable(id) {
                 reads += stats.reads;
                 served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
             }

@@ -60,7 +60,7 @@ impl ValueChecker {
     }
 
     /// KV-2: checks that enough `owners` hold an acknowledged write durably. Without owners the write is only noted:
-    /// MOVE-1 checks it during a ring change, and nothing does without an observer.
+    /// MOVE-1 checks it during a ring change, and nothing does without the watcher.
     pub fn on_stored(&mut self, write: &QuorumClaim, owners: Option<Replicas>, holds: impl Holds) -> Option<Finding> {
         let version = write.version;
         if is_majority(write.level) {

@@ -17,14 +17,15 @@ use crate::storage::store::Store;
 
 impl StateCheck<'_> {
     pub(super) fn check_control_plane(&self, report: &mut CheckReport) {
-        check_elections(self.world, report);
+        let world = self.world;
+        check_elections(world, report);
         self.check_views(report);
-        check_chain(self.world, report);
+        check_chain(world, report);
 
         let Some(watcher) = &self.checkers.watcher else { return };
         let values = &self.checkers.values;
-        let losses = self.world.nodes.keys().flat_map(|node| self.checkers.losses_of(self.world, *node));
-        report.violations.extend(sentences(self.world, losses));
+        let losses = world.nodes.keys().flat_map(|node| self.checkers.losses_of(world, *node));
+        report.violations.extend(sentences(world, losses));
         report.checked.extend([
             ("watched", watcher.memberships.beliefs),
             ("watched ELECT-1", watcher.elections.promises),
@@ -41,14 +42,11 @@ impl StateCheck<'_> {
 
     /// MEM-1 to MEM-5: checks the view of each node.
     fn check_views(&self, report: &mut CheckReport) {
+        let world = self.world;
         let mut checker = MembershipChecker::default();
-        for (&id, host) in self.world.nodes.iter() {
+        for (&id, host) in world.nodes.iter() {
             let is_full = host.full_disk().is_some();
-            let logged = if is_full {
-                incarnation_on_disk(self.world, id)
-            } else {
-                self.world.store(id).map(Store::incarnation)
-            };
+            let logged = if is_full { incarnation_on_disk(world, id) } else { world.store(id).map(Store::incarnation) };
             // The log of a node that is down may hold any incarnation.
             checker.on_disk(id, logged.unwrap_or(u64::MAX));
             // Other nodes may remember an incarnation from a disk that was corrupted or removed since.
@@ -56,34 +54,32 @@ impl StateCheck<'_> {
         }
 
         // Views must be equal only after gossip has had time to spread the last change.
-        let is_calm = self.world.has_passed(self.world.faults.last_disruption, belief_bound(self.world))
-            && self.ring_change.is_none();
+        let is_calm = world.has_passed(world.faults.last_disruption, belief_bound(world)) && self.ring_change.is_none();
         let mut findings = Vec::new();
         let mut calm_views = Vec::new();
-        for (id, agent) in self.world.agents() {
+        for (id, agent) in world.agents() {
             let is_removed = |node| is_removed(agent.adopted(), node);
-            let mut view = believed(agent, self.world.monotonic());
+            let mut view = believed(agent, world.monotonic());
             // A node that is joining or about to go may have no log.
-            view.retain(|belief| self.world.nodes.contains_key(&belief.node) || is_removed(belief.node));
+            view.retain(|belief| world.nodes.contains_key(&belief.node) || is_removed(belief.node));
 
             let truth = GroundTruth {
                 is_removed,
-                is_well: |node| is_well(self.world, id, node),
-                is_gone: |node| is_gone(self.world, id, node),
+                is_well: |node| is_well(world, id, node),
+                is_gone: |node| is_gone(world, id, node),
             };
             findings.extend(checker.on_view(id, &view, &truth));
-            if is_calm && is_well(self.world, id, id) {
+            if is_calm && is_well(world, id, id) {
                 calm_views.push((id, view));
             }
         }
         findings.extend(checker.on_calm(&calm_views));
         // The disk of a removed node is gone, and with it the proof of its incarnation.
-        findings.retain(|found| {
-            found.invariant != "MEM-3" || found.nodes.iter().all(|id| self.world.nodes.contains_key(id))
-        });
-        report.add("MEM-1 to MEM-4", checker.beliefs, sentences(self.world, findings));
+        findings
+            .retain(|found| found.invariant != "MEM-3" || found.nodes.iter().all(|id| world.nodes.contains_key(id)));
+        report.add("MEM-1 to MEM-4", checker.beliefs, sentences(world, findings));
 
-        let results = self.world.running().map(|(id, label, process)| {
+        let results = world.running().map(|(id, label, process)| {
             let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
             (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))

@@ -27,16 +27,16 @@ impl StateCheck<'_> {
         let world = self.world;
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
-        let unreadable = self.world.nodes.keys().copied().filter(|id| !self.world.is_readable(*id)).collect();
+        let unreadable = world.nodes.keys().copied().filter(|id| !world.is_readable(*id)).collect();
         let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
 
         // KV-4 covers the values that reads have returned, and those that are stored.
         let mut values = acks.reads;
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
-        for (id, label, process) in self.world.running().filter(|(id, ..)| self.world.is_readable(*id)) {
+        for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
             let cleared_before = process.replica().topology().record().cleared_before;
-            let read = self.world.each_version(id, &mut |key, entry| {
+            let read = world.each_version(id, &mut |key, entry| {
                 values += 1;
                 let copy = || format!("{label} holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
@@ -55,8 +55,8 @@ impl StateCheck<'_> {
             }
         }
 
-        let record = self.world.topology.record();
-        let live = || acks.live(self.world.latest_clock());
+        let record = world.topology.record();
+        let live = || acks.live(world.latest_clock());
         if self.ring_change.is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
@@ -78,7 +78,7 @@ impl StateCheck<'_> {
         }
 
         census.check_acknowledged(report);
-        report.add("KV-4", if self.world.is_served { 0 } else { values }, unwritten);
+        report.add("KV-4", if world.is_served { 0 } else { values }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
 

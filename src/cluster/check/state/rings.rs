@@ -25,10 +25,11 @@ impl StateCheck<'_> {
 
     /// RING-7: checks that nodes at the newest epoch have its ring, and that none is ahead. One that is behind gets a note.
     fn check_epochs(&self, report: &mut CheckReport) {
-        let newest = self.world.topology.epoch().0;
-        let ring = self.world.topology.ring().fingerprint();
+        let world = self.world;
+        let newest = world.topology.epoch().0;
+        let ring = world.topology.ring().fingerprint();
         let mut results = Vec::new();
-        for (_, label, process) in self.world.running() {
+        for (_, label, process) in world.running() {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
             if own < newest && self.ring_change.is_none() {
