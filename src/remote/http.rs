@@ -1,5 +1,6 @@
-//! HTTP requests to nodes. Each has its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
+//! HTTP requests to nodes, from a client or from another node. All go through [`NodeRequest::send`], and so through ureq.
 //!
+//! [`HttpClient`] gives each request its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
 //! A thread whose response is no longer awaited ends with its connection, at the latest after [`MAX_DURATION`].
 
 use std::io::ErrorKind;
@@ -214,9 +215,26 @@ fn new_agent() -> Agent {
     agent_config().timeout_global(Some(MAX_DURATION)).build().into()
 }
 
+/// Returns an HTTP client for a node's requests to other nodes. Each step of a request may take `timeout`: connecting,
+/// and sending or receiving a head or a body.
+///
+/// With one timeout for the whole request, ureq would start a thread each time to look up a numeric address.
+pub fn peer_agent(timeout: Duration) -> Agent {
+    agent_config()
+        .timeout_connect(Some(timeout))
+        .timeout_send_request(Some(timeout))
+        .timeout_send_body(Some(timeout))
+        .timeout_recv_response(Some(timeout))
+        .timeout_recv_body(Some(timeout))
+        .build()
+        .into()
+}
+
 /// Returns the settings of every HTTP client. It goes straight to the node: a proxy from the environment would not reach
 /// this machine's loopback, and must not see the data.
-pub fn agent_config() -> ConfigBuilder<AgentScope> {
+///
+/// ureq never repeats a request. That is left to the caller, which knows whether a second one can do harm.
+fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 

@@ -20,7 +20,6 @@ mod error;
 mod event_loop;
 mod handle;
 mod joining;
-mod peer_connection;
 mod peers;
 mod rpc;
 

@@ -8,15 +8,16 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
+use ureq::Agent;
 
-use super::peer_connection::{ACCEPTED, PeerConnection};
 use crate::protocol::wire::{FrameError, PeerAddr};
-use crate::remote::Identity;
+use crate::remote::{Identity, NodeRequest, peer_agent};
 use crate::server::limits::ByteBudget;
 use crate::types::NodeId;
 
@@ -50,9 +51,9 @@ impl Peers {
         }
 
         let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
-        let connection = PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
+        let identity = Identity { cluster: self.cluster, node: Some(node) };
         let print = self.print;
-        let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
+        let thread = thread::spawn(move || deliver(&waiting, &peer, identity, print));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
         self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent: Cell::new(false), thread });
@@ -89,7 +90,8 @@ impl Peers {
 }
 
 /// Posts the queued frames to a peer until the queue is closed. A lasting refusal is printed once.
-fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer: &PeerAddr, print: fn(&str)) {
+fn deliver(queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, print: fn(&str)) {
+    let agent = peer_agent(TIMEOUT);
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
         while batch.len() < BATCH_BYTES
@@ -98,7 +100,7 @@ fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer:
             batch.extend_from_slice(&more);
         }
 
-        let Ok(status) = connection.post(&batch) else {
+        let Ok(status) = post(&agent, &peer.address, identity, batch) else {
             // The frames that have waited meanwhile would come too late as well.
             queue.try_iter().for_each(drop);
             continue;
@@ -117,6 +119,23 @@ fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer:
     }
 }
 
+/// Posts a batch, and returns the HTTP status of the answer. After an error the peer may or may not have the batch.
+fn post(agent: &Agent, address: &str, identity: Identity, batch: Vec<u8>) -> Result<u16, ureq::Error> {
+    let request = NodeRequest { method: "POST", path: "/peer/frames".into(), body: batch };
+    let send = || request.send(agent, address, Some(identity));
+    let response = match send() {
+        // The peer may close a kept connection just as the batch leaves. Frames that arrive twice do no harm.
+        Err(ureq::Error::Io(error)) if CLOSED.contains(&error.kind()) => send()?,
+        result => result?,
+    };
+    Ok(response.status)
+}
+
+/// The status for a batch that was accepted.
+const ACCEPTED: u16 = 204;
+/// The errors of a connection that the other side has closed.
+const CLOSED: [ErrorKind; 4] =
+    [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted, ErrorKind::BrokenPipe];
 /// The limit of the keys, values and frames in one queue.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 const MAX_QUEUED_BATCHES: usize = 4_096;
@@ -127,7 +146,106 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
+
+    const NODE: Identity = Identity { cluster: 0xc1, node: Some(NodeId(3)) };
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+    const ANSWER: &[u8] = b"HTTP/1.1 204 No Content\r\ndate: now\r\n\r\n";
+
+    fn listener() -> (TcpListener, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        (listener, address)
+    }
+
+    /// Reads a request that must have this `body`, and returns its head.
+    fn expect_request(connection: &mut TcpStream, body: &[u8]) -> String {
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            let mut byte = [0];
+            connection.read_exact(&mut byte).unwrap();
+            head.extend(byte);
+        }
+        let mut received = vec![0; body.len()];
+        connection.read_exact(&mut received).unwrap();
+        assert_eq!(received, body);
+        String::from_utf8(head).unwrap()
+    }
+
+    #[test]
+    fn batches_reuse_one_connection() {
+        const BATCHES: [&[u8]; 2] = [b"one", &[7; 300_000]];
+        let (listener, address) = listener();
+        let peer = thread::spawn(move || {
+            let (mut connection, _) = listener.accept().unwrap();
+            for batch in BATCHES {
+                let head = expect_request(&mut connection, batch);
+                assert!(head.starts_with("POST /peer/frames HTTP/1.1\r\n"), "{head}");
+                // A node would close the connection after a chunked body.
+                let length = format!("content-length: {}", batch.len());
+                for header in ["kvsim-cluster: 00000000000000c1", "kvsim-node: 3", &length] {
+                    assert!(head.lines().any(|line| line == header), "{head}");
+                }
+                connection.write_all(ANSWER).unwrap();
+            }
+        });
+
+        let agent = peer_agent(LONG_TIMEOUT);
+        for batch in BATCHES {
+            assert_eq!(post(&agent, &address, NODE, batch.to_vec()).unwrap(), ACCEPTED);
+        }
+        peer.join().unwrap();
+    }
+
+    #[test]
+    fn reconnects_after_close_or_error_status() {
+        let (listener, address) = listener();
+        let peer = thread::spawn(move || {
+            let refusal: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 2\r\nconnection: close\r\n\r\nno";
+            for (batch, answer) in [(b"1", ANSWER), (b"2", refusal), (b"3", ANSWER)] {
+                let (mut connection, _) = listener.accept().unwrap();
+                expect_request(&mut connection, batch);
+                connection.write_all(answer).unwrap();
+            }
+        });
+
+        let agent = peer_agent(LONG_TIMEOUT);
+        let send = |batch: &str| post(&agent, &address, NODE, batch.into());
+        assert_eq!(["1", "2", "3"].map(|batch| send(batch).unwrap()), [204, 400, 204]);
+        peer.join().unwrap();
+        assert!(send("4").is_err(), "the peer no longer listens");
+    }
+
+    #[test]
+    fn unanswered_batch_is_repeated_once() {
+        let (listener, address) = listener();
+        let peer = thread::spawn(move || {
+            for (batch, answer) in [(b"1", &[][..]), (b"1", &[]), (b"2", ANSWER)] {
+                let (mut connection, _) = listener.accept().unwrap();
+                expect_request(&mut connection, batch);
+                connection.write_all(answer).unwrap();
+            }
+        });
+
+        let agent = peer_agent(LONG_TIMEOUT);
+        assert!(post(&agent, &address, NODE, "1".into()).is_err());
+        assert_eq!(post(&agent, &address, NODE, "2".into()).unwrap(), ACCEPTED);
+        peer.join().unwrap();
+    }
+
+    #[test]
+    fn silent_peer_times_out() {
+        let (_listener, address) = listener();
+        let agent = peer_agent(Duration::from_millis(50));
+        // The larger batch does not fit into the buffers of the sockets, so it times out while it is sent.
+        for length in [1, 16 << 20] {
+            let error = post(&agent, &address, NODE, vec![0; length]).unwrap_err();
+            assert!(matches!(error, ureq::Error::Timeout(_)), "{error}");
+        }
+    }
 
     #[test]
     fn unsent_message_is_reported_once() {

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use ureq::Agent;
 
 use crate::api::Diagnostic;
 use crate::protocol::wire::PeerAddr;
-use crate::remote::{Identity, NodeRequest, agent_config};
+use crate::remote::{Identity, NodeRequest, peer_agent};
 use crate::server::service::AdminChange;
 
 /// A request of a node, or of a process that wants to become one.
@@ -72,31 +71,21 @@ impl Rpc {
     pub fn send(&self, address: &str, node: Option<Identity>) -> Result<Json, RpcError> {
         let body = sorted(json!(self)).to_string();
         let request = NodeRequest { method: "POST", path: "/peer/join".into(), body: body.into() };
-        let response = request.send(&self.agent(), address, node)?;
+        let response = request.send(&peer_agent(self.timeout()), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);
         }
         response.into_json().map_err(|error| RpcError::Refused(error.diagnostic()))
     }
 
-    /// Returns an HTTP client that waits as long as the request may queue and run.
-    ///
-    /// Each step has its own timeout. With one for the whole, ureq would start a thread to look up a numeric address.
-    fn agent(&self) -> Agent {
-        let timeout = Some(match self.request {
+    /// Returns the time for which the request may queue and run.
+    fn timeout(&self) -> Duration {
+        match self.request {
             // A starting node asks all others, and some may hang.
             RpcRequest::Peers => Duration::from_millis(500),
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => Duration::from_secs(20),
             RpcRequest::Change(_) => Duration::from_secs(120),
-        });
-        agent_config()
-            .timeout_connect(timeout)
-            .timeout_send_request(timeout)
-            .timeout_send_body(timeout)
-            .timeout_recv_response(timeout)
-            .timeout_recv_body(timeout)
-            .build()
-            .into()
+        }
     }
 }
 
