@@ -256,8 +256,7 @@ impl LiveClient {
         let merged = self.list(None)?;
         let copies =
             merged.copies.iter().filter_map(|(label, count)| Some((self.routing.member(label)?.id, *count))).collect();
-        let keys = merged.visible().iter().filter_map(|key| Key::new(key).ok()).collect();
-        Ok(StoredKeys { copies, keys })
+        Ok(StoredKeys { copies, keys: merged.keys })
     }
 
     /// Returns the report of a node from its page `/status`. Without the page it is down.

@@ -1,4 +1,4 @@
-//! Lists the keys of the nodes, page by page. The newest version among them decides whether a key has a value.
+//! Lists the keys of the nodes, page by page, and merges the listings with a [`MergedScan`].
 
 use std::collections::BTreeMap;
 
@@ -10,35 +10,49 @@ use super::http::NodeRequest;
 use super::keys::{parse_version, percent_encoded};
 use super::{LiveClient, unanswered};
 use crate::api::Error;
-use crate::types::Version;
+use crate::node::MergedScan;
+use crate::storage::store::KeyListing;
+use crate::types::Key;
 
 /// The merged key listings of several nodes.
-#[derive(Default)]
 pub struct MergedKeys {
-    /// The newest version of each key, and true if that is a value.
-    newest: BTreeMap<Vec<u8>, (Version, bool)>,
+    /// The keys whose newest version is a value, in (token, key) order.
+    pub keys: Vec<Key>,
     /// The number of keys with a value in each node's table.
     pub copies: BTreeMap<String, u64>,
 }
 
 impl MergedKeys {
-    /// Returns the keys with a value, in byte order.
-    pub fn visible(self) -> Vec<Vec<u8>> {
-        self.newest.into_iter().filter(|(_, (_, is_value))| *is_value).map(|(key, _)| key).collect()
+    /// Merges the whole listing of each node.
+    fn of(listings: BTreeMap<&str, Vec<KeyListing>>) -> MergedKeys {
+        let mut copies = BTreeMap::new();
+        let mut pages = Vec::new();
+        for (label, mut listing) in listings {
+            // The merge depends on the order, so it is not taken on trust from another process.
+            listing.sort_unstable();
+            let values = listing.iter().filter(|listed| listed.visible).count();
+            copies.insert(label.to_owned(), values as u64);
+            pages.push(listing);
+        }
+        let visible = MergedScan::of_pages(pages).filter(|newest| newest.visible);
+        MergedKeys { keys: visible.map(|newest| newest.key).collect(), copies }
     }
 
-    fn add(&mut self, node: &str, key: Vec<u8>, listed: (Version, bool)) {
-        let (_, is_value) = listed;
-        *self.copies.entry(node.to_owned()).or_default() += u64::from(is_value);
-        self.newest.entry(key).and_modify(|known| *known = listed.max(*known)).or_insert(listed);
+    /// Returns the keys with a value, in byte order.
+    pub fn visible(self) -> Vec<Vec<u8>> {
+        let mut keys: Vec<Vec<u8>> = self.keys.into_iter().map(|key| key.bytes().to_vec()).collect();
+        keys.sort_unstable();
+        keys
     }
 }
 
 impl LiveClient {
     /// Lists the keys of one node, or of all that answer.
+    ///
+    /// The nodes are read side by side, not as the merge needs their pages: silent nodes then share one timeout.
     pub(super) fn list(&mut self, label: Option<&str>) -> Result<MergedKeys, Error> {
         let nodes = self.select(label)?;
-        let mut merged = MergedKeys::default();
+        let mut listings = BTreeMap::<&str, Vec<KeyListing>>::new();
         let mut failures = Vec::new();
 
         // Each node that has more to list, with the key after which it goes on.
@@ -59,11 +73,7 @@ impl LiveClient {
                     }
                 };
                 for item in items(&page, "keys") {
-                    if let Some(key) = bytes(item, "key")
-                        && let Some(version) = item["version"].as_str().and_then(parse_version)
-                    {
-                        merged.add(&node.label, key, (version, item["value"] == true));
-                    }
+                    listings.entry(&node.label).or_default().extend(parse_listing(item));
                 }
 
                 let next = bytes(&page, "next");
@@ -82,8 +92,15 @@ impl LiveClient {
             self.observe(node, Some(failure));
         }
         self.unlisted = failures.iter().map(|(node, _)| node.label.clone()).collect();
-        Ok(merged)
+        Ok(MergedKeys::of(listings))
     }
+}
+
+/// Parses one key of a page. A page does not say whether a key expires, and the merge does not need it.
+fn parse_listing(item: &Json) -> Option<KeyListing> {
+    let key = Key::new(bytes(item, "key")?).ok()?;
+    let version = parse_version(item["version"].as_str()?)?;
+    Some(KeyListing { key, version, visible: item["value"] == true, expires: false })
 }
 
 /// Returns a field of bytes. It is text, or in base64 under another name if the bytes are not UTF-8.
@@ -98,15 +115,20 @@ const PAGE_KEYS: usize = 2_000;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{Time, Version};
 
     #[test]
     fn newest_version_decides_visibility() {
-        let version = |time| Version { time: crate::types::Time(time), ..Version::ZERO };
-        let mut merged = MergedKeys::default();
-        merged.add("a", b"kept".to_vec(), (version(1), true));
-        merged.add("a", b"gone".to_vec(), (version(1), true));
-        merged.add("b", b"gone".to_vec(), (version(2), false));
-        merged.add("c", b"gone".to_vec(), (version(1), true));
+        let listed = |key: &str, time, visible| {
+            let version = Version { time: Time(time), ..Version::ZERO };
+            KeyListing { key: Key::new(key).unwrap(), version, visible, expires: false }
+        };
+        // Either a or c lists its keys in the wrong order.
+        let merged = MergedKeys::of(BTreeMap::from([
+            ("a", vec![listed("kept", 1, true), listed("gone", 1, true)]),
+            ("b", vec![listed("gone", 2, false)]),
+            ("c", vec![listed("gone", 1, true), listed("kept", 1, true)]),
+        ]));
         assert_eq!(merged.copies.get("a"), Some(&2));
         assert_eq!(merged.copies.get("b"), Some(&0));
         assert_eq!(merged.visible(), [b"kept".to_vec()]);
