@@ -17,7 +17,8 @@
 //!
 //! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
 //! a mistake in HTTP itself has the code `KV-E401`. A head that hyper cannot parse, or that is too long, gets only a status from
-//! hyper: 400 or 431.
+//! hyper: 400 or 431. hyper reserves the two largest 64-bit numbers, and answers 431 to such a `Content-Length` too. Its
+//! error is the same as for a long head, so the server cannot answer 413 instead.
 //!
 //! A node names itself in its responses, by `kvsim-cluster` and `kvsim-node`. It rejects a request that names another with 421.
 //!
