@@ -58,12 +58,9 @@ use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::latency::Latency;
 use crate::api::{ClusterSettings, Error, OpReport, OpenReport};
 use crate::node::NodeOutput;
-use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::storage::directory::LockedDir;
-use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, Limits, NodeId, Time};
+use crate::types::{Levels, NodeId, Time};
 
 pub use admin::job::AdminJob;
 pub(crate) use check::probes::Probe;
@@ -73,7 +70,14 @@ pub use workload::MAX_CLIENTS;
 pub(crate) use world::delays;
 pub use world::trap::{Trap, TrapEffect};
 
+pub use crate::protocol::agent::AgentOptions;
+pub use crate::protocol::detector::DetectorOptions;
+pub use crate::protocol::election::ElectionOptions;
 pub use crate::protocol::envelope::OperationId;
+pub use crate::protocol::membership::MembershipOptions;
+pub use crate::storage::directory::LockedDir;
+pub use crate::storage::disk::{Disk, DiskFile};
+pub use crate::types::Limits;
 
 /// Stands for the operator where a node id is needed. No node has this id.
 const OPERATOR: NodeId = NodeId(u32::MAX);

@@ -93,7 +93,7 @@ pub struct AgentOutbox {
     pub requests: Vec<ChangeRequest>,
 }
 
-/// The intervals and timeouts of an agent.
+/// The intervals and timeouts of a node's agent, which runs gossip, elections, ring changes and repairs.
 #[derive(Clone, Debug)]
 pub struct AgentOptions {
     /// Gossip and failure detection.

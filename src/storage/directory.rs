@@ -102,16 +102,16 @@ named_enum! {
 #[derive(Clone, Debug)]
 pub struct LockedDir {
     /// The directory's files.
-    pub disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     path: PathBuf,
     lock: Option<Arc<DirLock>>,
 }
 
 impl LockedDir {
-    /// Creates the directory if it is missing, locks it, and recovers from an interrupted [rewrite].
+    /// Creates the directory if it is missing, locks it, and recovers from an interrupted rewrite of its logs.
     ///
     /// # Errors
-    /// See [`Directory::open`].
+    /// E110 if another process has locked it, E103 if it holds a foreign file, E120 or E122 if it cannot be created.
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
         create_if_missing(path).map_err(|error| match error.kind() {
             ErrorKind::NotADirectory | ErrorKind::AlreadyExists => StorageError::Foreign { file: shown(path) },

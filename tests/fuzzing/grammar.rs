@@ -2,9 +2,8 @@
 
 use std::str;
 
-use kvsim::api::latency::{Latency, MAX_LATENCY};
+use kvsim::api::latency::{Latency, MAX_LATENCY, Rng};
 use kvsim::internals::command::{ParsedCommand, UsageError, escape, latency, parse, split, units};
-use kvsim::internals::types::rng::Rng;
 
 /// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
 /// its limits.

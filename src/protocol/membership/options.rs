@@ -8,6 +8,7 @@ use crate::types::Time;
 pub struct MembershipOptions {
     /// The time between two rounds, give or take an eighth.
     pub interval: Time,
+    /// The failure detector, which decides when a silent member becomes a suspect.
     pub detector: DetectorOptions,
     /// The time that a suspect has to refute if a second observer convicts it. Otherwise it has twice as long.
     pub suspicion: Time,
