@@ -8,7 +8,7 @@
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use std::fs::{self, File};
-use std::io::{Read, Seek};
+use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -42,6 +42,9 @@ fn run(script: &Path) -> String {
     merged.rewind().expect("a file that can be read again");
     let mut output = String::new();
     merged.read_to_string(&mut output).expect("text");
+    // Windows has its own words for a missing file.
+    let missing_file = io::Error::from_raw_os_error(2).to_string();
+    let output = output.replace(&missing_file, "No such file or directory (os error 2)");
     output + &format!("exit code {}\n", status.code().expect("an exit code, not a signal"))
 }
 
