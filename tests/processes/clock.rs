@@ -1,5 +1,7 @@
 //! The machine's clock is set back by an hour under live nodes. libfaketime does that for these processes alone.
 
+#![cfg(target_os = "linux")]
+
 use std::fs;
 use std::path::PathBuf;
 

@@ -233,10 +233,11 @@ fn read_only_directory_is_refused() {
     let is_superuser = fs::write(path.join("LOCK"), "").is_ok();
     let opened = Directory::open(&path, &FRESH).map(|_| ());
     fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
-    if !is_superuser {
-        assert_eq!(opened.unwrap_err().code(), "KV-E122");
-        assert_eq!(names(&path), BTreeSet::new());
+    if is_superuser {
+        return println!("skipped: root can write to any directory");
     }
+    assert_eq!(opened.unwrap_err().code(), "KV-E122");
+    assert_eq!(names(&path), BTreeSet::new());
 }
 
 /// Opens the directory on `disk`; a new one gets two nodes, whose logs are synced, and is founded. The nodes it has.
