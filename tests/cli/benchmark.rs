@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use crate::cli::{fields, kvsim, objects, parsed, text};
+use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
 const NAMES: [&str; 7] = ["write", "write_batched", "read", "read_cold", "mixed", "simulated", "recovery"];
@@ -179,7 +179,7 @@ fn missing_tmpdir_exits_1() {
     assert_eq!(said.lines().count(), 1);
     let output = run(&["write", "--format", "json"]);
     assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
-    let errors = objects(&output.stderr);
+    let errors = crate::cli::objects(&output.stderr);
     assert_eq!((&errors[0]["command"], &errors[0]["ok"]), (&json!("benchmark"), &json!(false)));
     // What needs no files runs without.
     let output = run(&["simulated", "--ops", "10", "--keys", "5"]);

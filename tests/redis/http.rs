@@ -4,7 +4,6 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -15,6 +14,7 @@ use serde_json::{Value as Json, json};
 /// A server of either kind. It ends with the test.
 struct Server {
     child: Child,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "it keeps the pipe open for the server"))]
     output: BufReader<ChildStdout>,
     redis: String,
     http: String,
@@ -25,7 +25,8 @@ impl Server {
         Server::with(&[mode])
     }
 
-    fn in_directory(mode: &str, directory: &Path) -> Server {
+    #[cfg(unix)]
+    fn in_directory(mode: &str, directory: &std::path::Path) -> Server {
         Server::with(&[mode, "--data-dir", directory.to_str().unwrap()])
     }
 
