@@ -63,7 +63,7 @@ use crate::storage::log::SyncPolicy;
 use crate::types::{Levels, NodeId, Time};
 
 pub use admin::job::AdminJob;
-pub(crate) use check::probes::Probe;
+pub use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
 pub use workload::MAX_CLIENTS;

@@ -62,5 +62,5 @@ pub mod types {
 }
 
 #[cfg(feature = "cli")]
-pub use crate::cluster::{check::probes::Probe, record::explain::EVENT_KINDS};
+pub use crate::cluster::record::explain::EVENT_KINDS;
 pub use crate::ring::naive::NaiveRing;

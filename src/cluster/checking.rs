@@ -39,10 +39,7 @@ impl Cluster {
         let is_quiet = self.changes.progress(world).is_none() && world.faults.slow_until <= world.now;
         is_quiet && all().all(|node| is_settled(world, node) && is_believed(node))
     }
-}
 
-#[doc(hidden)]
-impl Cluster {
     /// Turns the watcher on or off. It checks every event, and [`Cluster::check`] reports its findings.
     ///
     /// It changes nothing in the run, but it is slow: use it on small clusters.
@@ -53,11 +50,6 @@ impl Cluster {
     /// Returns the first violation that was found as it happened, with its time.
     pub fn first_violation(&self) -> Option<&(Time, String)> {
         self.observers.checkers.violations.0.first()
-    }
-
-    /// Returns true if the watcher is on.
-    pub fn is_watched(&self) -> bool {
-        self.observers.checkers.watcher.is_some()
     }
 
     /// Returns the number of hits of each probe since the watcher was [turned on](Cluster::watch). Probes without a hit

@@ -1,8 +1,7 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
 use kvsim::api::KillStage;
-use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::Probe;
+use kvsim::cluster::{ClusterConfig, Probe, Trap, TrapEffect};
 use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
