@@ -102,11 +102,11 @@ impl World {
             DiskCorruption::Wiped => disk.remove_dir_all(label),
             DiskCorruption::Backup => self.put_back(&*disk, id),
         };
-        damaged.map_err(|error| StorageError::writing(label, &error))?;
         self.apply_disk_fault(id);
 
+        // The files may be damaged even if a step has failed.
         sink.observe(self, Observation::Damaged { node: id, damage });
-        Ok(())
+        damaged.map_err(|error| StorageError::writing(label, &error).into())
     }
 
     fn put_back(&self, disk: &dyn Disk, id: NodeId) -> std::io::Result<()> {
