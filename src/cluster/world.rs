@@ -1,7 +1,7 @@
 //! The simulated world: hosts with their nodes and disks, the network, the waiting clients, and the events to come.
 //!
-//! A method that changes the world takes a [`Sink`](observation::Sink), and tells it what happens. The world knows
-//! nothing of checkers and records. This file has its state, and the lookups and clocks that all other files use.
+//! Its methods tell a [`Sink`](observation::Sink) what happens, so the world knows nothing of checkers and records.
+//! This file has its state, and the lookups and clocks that all other files use.
 
 pub(super) mod clients;
 pub(super) mod control_plane;

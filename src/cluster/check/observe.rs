@@ -1,4 +1,4 @@
-//! Reads the observations of the world, and gives each to the checks that need it. This is their only way in.
+//! Reads the observations of the world, and gives each to the checks that need it.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! The stream of observations: everything that happens in the world, in order.
+//! The stream of observations: the steps of the world, in order.
 //!
 //! The world hands each observation to a [`Sink`], and learns nothing in return. It does not know who reads them.
+//! The cluster adds its own steps: the events that it plays, the answers to clients, and the operator's commands.
 //!
 //! Observations are not buffered, because a reader also looks at the world, and must see it as it is at that moment.
 //! Where the state before a step matters, there is a pair, such as `Crashing` and `Crashed`.
@@ -65,7 +66,7 @@ pub(crate) enum Observation<'a> {
     HostAdded(NodeId),
     /// A host that has left the cluster is about to be stopped, and to lose its files.
     HostRemoving(NodeId),
-    /// The host is gone.
+    /// That host is gone. A host whose first start fails goes without this.
     HostRemoved(NodeId),
     /// A process has opened its log, and found versions up to `newest`. Its first outputs have not left yet.
     ProcessStarted { node: NodeId, newest: Version },

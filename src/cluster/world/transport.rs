@@ -103,7 +103,7 @@ impl World {
         self.nodes.get(&id).filter(|host| host.generation == generation)?.process.as_ref()
     }
 
-    /// Completes a commit, which releases the replies that waited for it. Returns false if its process is gone.
+    /// Completes a commit, which releases the replies that waited for it. Returns false if there was none left.
     pub(crate) fn finish_commit(&mut self, id: NodeId, generation: u64, sink: &mut impl Sink) -> bool {
         if self.same_process(id, generation).is_none() {
             return false;

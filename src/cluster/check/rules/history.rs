@@ -60,10 +60,10 @@ fn or_nil(value: Option<u64>) -> String {
 /// Returns the first anomaly of each key, ordered by key. The history may be in any order.
 pub fn check<K: Ord + Clone>(history: &[HistoryEntry<K>]) -> Vec<Anomaly<K>> {
     let mut by_key: BTreeMap<&K, Vec<&HistoryEntry<K>>> = BTreeMap::new();
-    for observation in history {
-        by_key.entry(&observation.key).or_default().push(observation);
+    for entry in history {
+        by_key.entry(&entry.key).or_default().push(entry);
     }
-    by_key.into_iter().filter_map(|(key, observations)| check_key(key, &observations).err()).collect()
+    by_key.into_iter().filter_map(|(key, entries)| check_key(key, &entries).err()).collect()
 }
 
 /// The zone of a value. The default is the zone of "no value yet", which is written before all time.
@@ -75,8 +75,8 @@ struct ValueZone {
     latest_start: u64,
 }
 
-fn check_key<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<(), Anomaly<K>> {
-    let zones = zones(key, observations)?.into_values();
+fn check_key<K: Clone>(key: &K, entries: &[&HistoryEntry<K>]) -> Result<(), Anomaly<K>> {
+    let zones = zones(key, entries)?.into_values();
     let (mut forward, backward): (Vec<_>, Vec<_>) = zones.partition(|zone| zone.earliest_finish < zone.latest_start);
     forward.sort_by_key(|zone| zone.earliest_finish);
 
@@ -94,9 +94,9 @@ fn check_key<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<(),
     }
 }
 
-fn zones<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
+fn zones<K: Clone>(key: &K, entries: &[&HistoryEntry<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
     let mut zones = BTreeMap::from([(None, ValueZone::default())]);
-    for &&HistoryEntry { start, finish, action, .. } in observations {
+    for &&HistoryEntry { start, finish, action, .. } in entries {
         let HistoryAction::Write(value) = action else { continue };
         let earliest_finish = finish.unwrap_or(u64::MAX);
         let zone = ValueZone { value: Some(value), write_start: start, earliest_finish, latest_start: start };
@@ -106,7 +106,7 @@ fn zones<K: Clone>(key: &K, observations: &[&HistoryEntry<K>]) -> Result<BTreeMa
     }
 
     // Reads need a pass of their own, since a read may come before its write in the history.
-    for &&HistoryEntry { start, finish, action, .. } in observations {
+    for &&HistoryEntry { start, finish, action, .. } in entries {
         let HistoryAction::Read(value) = action else { continue };
         let number = value.unwrap_or_default();
         let finish = finish.unwrap_or(u64::MAX);
