@@ -29,8 +29,12 @@ impl Checkers {
 
     /// Notes what a restarted node has lost to a power loss or a corrupt disk.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
-        if is_unaware && let Some(watcher) = &mut self.watcher {
-            watcher.elections.on_lost(node);
+        if let Some(watcher) = &mut self.watcher {
+            if is_unaware {
+                watcher.elections.on_lost(node);
+            } else if world.has_lost_vote(node) {
+                watcher.elections.on_forgotten(node);
+            }
         }
 
         let Some((topology, held)) = self.acks.held_at_power_loss.remove(&node) else { return };

@@ -233,6 +233,12 @@ fn node_recovers_from_damaged_segment_signature() {
     assert_seed_is_clean(12_075_674, Profile::Default);
 }
 
+/// node1 campaigns in term 3 without success, loses its log, and is restored by the leader of term 2.
+#[test]
+fn restored_voter_votes_in_term_of_failed_campaign() {
+    assert_seed_is_clean(13_046_955, Profile::Default);
+}
+
 /// A bit flips in the last synced records of the only voter. They look like a torn tail, and take a committed join along.
 #[test]
 fn founder_is_told_of_forgotten_join() {

@@ -62,6 +62,8 @@ pub struct ElectionChecker {
     amnesiacs: BTreeSet<NodeId>,
     /// The terms in which one of those has voted twice. Such a term can have two leaders.
     split_terms: BTreeSet<u64>,
+    /// The votes, by term and voter, that damage has taken from a voter who knows of the damage.
+    forgotten: BTreeSet<(u64, NodeId)>,
     /// The voters that an operator has declared dead.
     dismissed: BTreeSet<NodeId>,
     /// The newest term when checking began. Votes up to this term may have gone unseen.
@@ -80,6 +82,11 @@ impl ElectionChecker {
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
             let what = format!("sends its vote in term {term}, but its disk holds {on_disk}");
             findings.push(Finding::new("ELECT-1", &[voter, candidate], what));
+        }
+
+        if self.forgotten.remove(&(term, voter)) && !self.leaders.contains_key(&term) {
+            // The old vote counts no more. If it elects its candidate after all, that leader is short of a vote.
+            self.votes.remove(&(term, voter));
         }
 
         let first = *self.votes.entry((term, voter)).or_insert(candidate);
@@ -110,12 +117,21 @@ impl ElectionChecker {
     pub fn on_appointed(&mut self, dismissed: impl IntoIterator<Item = NodeId>) {
         self.leaders.clear();
         self.votes.clear();
+        self.forgotten.clear();
         self.dismissed.extend(dismissed);
     }
 
     /// Notes that `voter` has lost its promises unnoticed, so it may vote again.
     pub fn on_lost(&mut self, voter: NodeId) {
         self.amnesiacs.insert(voter);
+    }
+
+    /// Notes that `voter` has lost its promises, and knows it.
+    ///
+    /// The leader that restores it may have a lower term than a campaign that failed earlier. So it may vote once more
+    /// in a term that had no leader. Its old vote [can elect nobody](crate::protocol::election#a-lost-vote) by then.
+    pub fn on_forgotten(&mut self, voter: NodeId) {
+        self.forgotten.extend(self.votes.keys().filter(|(_, other)| *other == voter));
     }
 
     /// Checks that a majority of `voters`, those of the newest committed topology, has elected `leader`.

@@ -109,3 +109,21 @@ fn only_recast_vote_excuses_second_leader() {
         assert_eq!(elections.on_leader(candidate, 2).is_some(), candidate == NodeId(2));
     }
 }
+
+#[test]
+fn forgotten_vote_is_recast_once_and_elects_no_leader() {
+    let voters @ [first, second, voter] = [NodeId(1), NodeId(2), NodeId(3)];
+    let vote = |checker: &mut ElectionChecker, candidate, term| {
+        invariants(checker.on_vote(voter, candidate, term, promised(term, Some(candidate))))
+    };
+    let mut checker = ElectionChecker::default();
+    vote(&mut checker, first, 1);
+    assert_eq!(invariants(checker.on_elected(first, 1, &voters)), [""; 0]);
+    vote(&mut checker, first, 2);
+    checker.on_forgotten(voter);
+
+    assert_eq!(vote(&mut checker, second, 1), ["ELECT-1"], "term 1 had a leader");
+    assert_eq!(vote(&mut checker, second, 2), [""; 0]);
+    assert_eq!(vote(&mut checker, first, 2), ["ELECT-1"], "the new vote is not forgotten");
+    assert_eq!(invariants(checker.on_elected(first, 2, &voters)), ["ELECT-1"]);
+}
