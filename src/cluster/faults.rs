@@ -38,7 +38,8 @@ impl Cluster {
     /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
     ///
     /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
-    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail.
+    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail;
+    /// it never takes an accepted topology in this way.
     /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
     ///
     /// # Errors

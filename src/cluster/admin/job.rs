@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
 use super::validate::{check_ready, check_survivors, joiner, removal};
-use super::voters::{appoint_voters, has_forgotten_join, hurry_election, is_stranded, tell_of_appointment};
+use super::voters::{appoint_voters, hurry_election, is_stranded, tell_of_appointment};
 use super::wait::{WaitTimer, poll_change, poll_idle_leader, poll_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
@@ -85,7 +85,7 @@ impl AdminJob {
                 let (id, report) = cluster.restart_process(&label)?;
                 tell_of_appointment(cluster, id);
 
-                if is_stranded(&cluster.world, id) || has_forgotten_join(&cluster.world, id) {
+                if is_stranded(&cluster.world, id) {
                     // No other node is left to tell it the topology or to make it a voter.
                     appoint_voters(cluster)?;
                     state = AdminState::Electing;

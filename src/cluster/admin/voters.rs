@@ -56,18 +56,6 @@ pub(in crate::cluster) fn tell_of_appointment(cluster: &mut Cluster, id: NodeId)
     }
 }
 
-/// Returns true if `id` is the only member, and damage that looked like a torn tail took a join that it had committed.
-///
-/// The node cannot know that, and would commit another topology under the same epoch.
-pub(super) fn has_forgotten_join(world: &World, id: NodeId) -> bool {
-    let (Some(host), Some(agent)) = (world.nodes.get(&id), world.agent(id)) else { return false };
-    let election = agent.election();
-    let accepted = election.hard_state().accepted.as_ref().map(|accepted| accepted.topology.epoch());
-    let newest = accepted.unwrap_or_default().max(election.committed().epoch());
-    let is_only_member = matches!(world.ring_members(), [member] if member.id == id);
-    host.has_lost_unnoticed && is_only_member && newest < world.topology.epoch()
-}
-
 /// Returns true if `id` is the only node, and lacks the newest topology or a vote in it.
 pub(super) fn is_stranded(world: &World, id: NodeId) -> bool {
     let is_current = world.topology_at(id).is_some_and(|own| own.epoch() >= world.topology.epoch());

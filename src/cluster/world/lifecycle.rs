@@ -17,12 +17,13 @@ use super::host::Host;
 use super::observation::{Crash, Observation, Sink};
 use crate::api::{DiskCorruption, Error};
 use crate::node::{Durability, Node, NodeConfig};
+use crate::protocol::election::HardState;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::directory::{self, Note};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::log::{Log, SyncPolicy};
 use crate::storage::store::RecoveredState;
 use crate::types::{NodeId, Time, Version};
@@ -98,7 +99,7 @@ impl World {
         let disk = self.dir.disk_of(label);
         disk.clear_faults();
         let damaged = match damage {
-            DiskCorruption::Rot => self.flip_a_bit(&*disk, label),
+            DiskCorruption::Rot => self.rot(&*disk, label),
             DiskCorruption::Wiped => disk.remove_dir_all(label),
             DiskCorruption::Backup => self.put_back(&*disk, id),
         };
@@ -124,23 +125,34 @@ impl World {
         disk.sync_dir(&label)
     }
 
-    fn flip_a_bit(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
-        let mut below = |len: usize| self.crash_rng.below(len.max(1) as u64) as usize;
+    /// Flips a random bit in a node's log, but none that would take an accepted topology unnoticed.
+    ///
+    /// Damage to the records of the last sync looks like a torn tail, and is outside the fault contract. The checkers
+    /// allow for a write or a vote that is lost in this way. But if an epoch gets two topologies, no invariant holds.
+    fn rot(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
         let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
-        let Some(segment) = segments.get(below(segments.len())) else { return Ok(()) };
+        let accepted = |state: RecoveredState| HardState::decode_positions(&state.ballot?)?.2;
+        let before = self.dir.after_power_loss(label, &self.config).and_then(|(_, state)| accepted(state));
 
-        let file = disk.open(&format!("{label}/{segment}"))?;
-        let mut bytes = vec![0; file.size()? as usize];
-        file.read_at(0, &mut bytes)?;
+        // This ends, because damage to the header of a segment is always noticed.
+        loop {
+            let mut below = |len: u64| self.crash_rng.below(len.max(1));
+            let Some(segment) = segments.get(below(segments.len() as u64) as usize) else { return Ok(()) };
+            let file = disk.open(&format!("{label}/{segment}"))?;
+            let size = file.size()?;
+            let offset = below(size);
+            if size == 0 {
+                return Ok(());
+            }
+            let bit = below(8);
+            flip_bit(&*file, offset, bit)?;
 
-        let at = below(bytes.len());
-        let Some(byte) = bytes.get_mut(at) else { return Ok(()) };
-        *byte ^= 1 << below(8);
-
-        // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
-        file.truncate(at as u64)?;
-        file.append(&bytes[at..])?;
-        file.sync()
+            let Some((_, state)) = self.dir.after_power_loss(label, &self.config) else { return Ok(()) };
+            if state.log.set_aside.is_some() || state.log.lacks_end || accepted(state) == before {
+                return Ok(());
+            }
+            flip_bit(&*file, offset, bit)?;
+        }
     }
 
     /// Notes that a node has restarted. Returns true if its disk was damaged, and it has not noticed.
@@ -341,4 +353,16 @@ impl World {
     pub(crate) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
+}
+
+/// Flips one bit of the byte at `offset`, which must be inside the file.
+fn flip_bit(file: &dyn DiskFile, offset: u64, bit: u64) -> std::io::Result<()> {
+    let mut rest = vec![0; (file.size()? - offset) as usize];
+    file.read_at(offset, &mut rest)?;
+    rest[0] ^= 1 << bit;
+
+    // A file cannot be overwritten in place, so it is cut at the changed byte and the rest is appended again.
+    file.truncate(offset)?;
+    file.append(&rest)?;
+    file.sync()
 }

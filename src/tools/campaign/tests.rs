@@ -239,10 +239,11 @@ fn restored_voter_votes_in_term_of_failed_campaign() {
     assert_seed_is_clean(13_046_955, Profile::Default);
 }
 
-/// A bit flips in the last synced records of the only voter. They look like a torn tail, and take a committed join along.
+/// The first bit that is drawn lies in the only voter's last sync, and would take a committed join along unnoticed.
 #[test]
-fn founder_is_told_of_forgotten_join() {
+fn bit_rot_spares_last_accepted_topology() {
     assert_seed_is_clean(12_035_772, Profile::Default);
+    assert_seed_is_clean(13_051_330, Profile::Default);
 }
 
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
