@@ -55,7 +55,7 @@ pub struct Member {
 /// }
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub struct Ring {
     /// Ascending, each once.
     tokens: Box<[Token]>,
@@ -176,7 +176,7 @@ impl Ring {
 
 /// Maps the top bits of a hash to the first token to look at. There are at least as many prefixes as tokens, and hashes
 /// are uniform, so few tokens share one.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 struct PrefixIndex {
     /// For each value of the top bits, how many tokens have lower ones.
     first: Box<[u32]>,

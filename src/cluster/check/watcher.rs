@@ -310,14 +310,15 @@ pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
 
 /// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
 fn is_calm_for(world: &World, bound: Time) -> bool {
-    let config = &world.config;
-    let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
-    let is_sound = world.faults.are_off() && world.running().all(|(node, ..)| world.is_readable(node));
-    if !is_default || !is_sound {
+    // This runs after most events, so the conditions that are cheap and often false come first.
+    let Some(since) = world.network_sound_since() else { return false };
+    if !world.has_passed(since.max(world.faults.last_disruption), bound) || !world.faults.are_off() {
         return false;
     }
-    let Some(since) = world.network_sound_since() else { return false };
-    world.has_passed(since.max(world.faults.last_disruption), bound)
+
+    let config = &world.config;
+    let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
+    is_default && world.running().all(|(node, ..)| world.is_readable(node))
 }
 
 /// Returns the time in which all views learn of a death, or of a return.

@@ -27,7 +27,6 @@ impl StateCheck<'_> {
     fn check_epochs(&self, report: &mut CheckReport) {
         let world = self.world;
         let newest = world.topology.epoch().0;
-        let ring = world.topology.ring().fingerprint();
         let mut results = Vec::new();
         for (_, label, process) in world.running() {
             let topology = process.replica().topology();
@@ -36,7 +35,9 @@ impl StateCheck<'_> {
                 let note = format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet");
                 report.notes.push(note);
             }
-            results.push(if own == newest && topology.ring().fingerprint() != ring {
+            // Most nodes share the topology itself, which spares the comparison of all tokens.
+            let is_same = Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
+            results.push(if own == newest && !is_same {
                 Some(format!("RING-7 {label} has a different ring at epoch {own}"))
             } else {
                 (own > newest).then(|| format!("RING-7 {label} is at epoch {own}, but the newest is {newest}"))
@@ -97,7 +98,7 @@ fn probes(ring: &Ring) -> Vec<Token> {
 fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<String> {
     let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
-    let is_same = Ring::new(&reversed, copies).fingerprint() == ring.fingerprint();
+    let is_same = Ring::new(&reversed, copies) == *ring;
     let rules =
         [(is_sorted, "the tokens are not sorted and unique"), (is_same, "the ring depends on the order of joining")];
     rules.into_iter().filter(|(holds, _)| !holds).map(|(_, what)| format!("RING-1 {what}")).collect()
