@@ -321,13 +321,13 @@ impl Cluster {
     }
 
     /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Time(0))` give
-    /// the same event hash as one [`advance`](Cluster::advance).
+    /// the same event hash as one [`advance`](Cluster::advance). A time in the past changes nothing.
     pub fn advance_part(&mut self, until: Time) {
         while self.world.has_event_by(until) {
             self.step();
         }
         self.observers.observe(&self.world, Observation::Stepping);
-        self.world.now = until;
+        self.world.now = self.world.now.max(until);
     }
 
     /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the

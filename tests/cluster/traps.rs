@@ -61,3 +61,11 @@ fn lost_voter_commit_allows_no_election() {
     assert_eq!((cluster.leader().leader, cluster.leader().voters.len()), (None, 1));
     assert_sound(&mut cluster);
 }
+
+#[test]
+fn virtual_time_never_runs_backwards() {
+    let mut cluster = cluster_of(1, small(1));
+    cluster.advance_part(Time::SECOND);
+    cluster.advance_part(Time(1));
+    assert_eq!(cluster.now(), Time::SECOND);
+}
