@@ -17,7 +17,8 @@
 //! | `requests.rs`, `workload.rs` | the clients |
 //! | `admin/`, `change.rs`, `faults.rs` | the operator |
 //!
-//! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them.
+//! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
+//! readers; `checking.rs` and `recording.rs` have the commands that ask these.
 //!
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.

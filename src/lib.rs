@@ -10,7 +10,7 @@
 //! 4. `ring/topology.rs` asks the ring for the key's replicas, and says how many must answer.
 //! 5. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
 //! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
-//! 7. `cluster/world/transport.rs` carries the messages, and may delay or lose them.
+//! 7. `cluster/dispatch.rs` gives the messages to `cluster/world/transport.rs`, which may delay or lose them.
 //! 8. `node/replica.rs` checks the epoch on each replica, and stages the write.
 //! 9. `storage/store.rs` appends a record to the log, and updates the table.
 //! 10. `node/commit.rs` has the log written to its file. Only then does the reply leave.

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`observe`] | nothing; it gives each observation to the others | always |
 //! | [`answers`], [`losses`] | the answers to clients; they keep the [`ack_history`] | always |
-//! | [`watcher`] | each answer, message and event | answers always, the rest after [`Cluster::watch`](super::Cluster::watch) |
+//! | [`watcher`] | each answer, message and event | answers and frame sizes always, the rest after [`Cluster::watch`](super::Cluster::watch) |
 //! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
 //! | [`convergence`] | that the cluster has recovered by itself | at the end of a campaign's seed |
 //!

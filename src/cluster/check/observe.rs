@@ -182,7 +182,7 @@ impl Checkers {
 
         self.on_reply(world, envelope);
         if envelope.travels() {
-            self.on_send(world, envelope);
+            self.on_agent_send(world, envelope);
         }
     }
 

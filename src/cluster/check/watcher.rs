@@ -65,8 +65,8 @@ pub(in crate::cluster) enum StateBefore {
 type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
 
 impl Checkers {
-    /// Checks a message that is given to the network.
-    pub fn on_send(&mut self, world: &World, envelope: &Envelope) {
+    /// Checks gossip and election messages that are given to the network. It ignores all others.
+    pub fn on_agent_send(&mut self, world: &World, envelope: &Envelope) {
         let (Some(watcher), Body::Agent(message)) = (&mut self.watcher, &envelope.body) else { return };
         let findings = match message {
             AgentMessage::Gossip { .. } => watcher.check_incarnation(world, envelope.from),

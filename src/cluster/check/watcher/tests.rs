@@ -43,7 +43,7 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
-    cluster.observers.checkers.on_send(
+    cluster.observers.checkers.on_agent_send(
         &cluster.world,
         &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
     );
