@@ -245,9 +245,21 @@ impl AckHistory {
 
     /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
     pub fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
-        for (key, write) in self.acked_mut() {
+        let mut dropped = Vec::new();
+        for (key, write) in self.acked() {
             let Some(gainers) = gainers(key) else { continue };
-            write.unconfirm(|node| gainers.contains(node));
+            for &node in gainers.as_slice() {
+                // A node that confirmed the write as an owner and lost it has nothing to drop. Its loss must still count.
+                if !(write.former_owners.contains(node) && self.has_lost(node, key, write.version)) {
+                    dropped.push((key.clone(), node));
+                }
+            }
+        }
+
+        for (key, node) in dropped {
+            if let Some(KeyHistory { acked: Some(write), .. }) = self.keys.get_mut(&key) {
+                write.unconfirm(|holder| holder == node);
+            }
         }
     }
 

@@ -233,6 +233,12 @@ fn node_recovers_from_damaged_segment_signature() {
     assert_seed_is_clean(12_075_674, Profile::Default);
 }
 
+/// The only node loses an unsynced write from the future. Later it is to get that key again, in a change that aborts.
+#[test]
+fn aborted_change_keeps_earlier_power_loss() {
+    assert_seed_is_clean(14_013_995, Profile::Default);
+}
+
 /// node1 campaigns in term 3 without success, loses its log, and is restored by the leader of term 2.
 #[test]
 fn restored_voter_votes_in_term_of_failed_campaign() {
