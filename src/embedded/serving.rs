@@ -6,7 +6,7 @@
 use super::KeyValueStore;
 use super::inline::{FinishedOp, RunningOp};
 use super::inner::{StoreInner, planned};
-use super::listing::StoreScan;
+use super::listing::{PAGE, StoreScan};
 use crate::api::error::outcome::ReadOrWrite;
 use crate::api::error::{DISK_FULL, disk_hint};
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, RequestOptions, WriteReport};
@@ -115,10 +115,10 @@ impl KeyValueStore {
 
     /// Returns every key with a value, in (token, key) order, and the servers that hold one. Takes O(keys).
     pub(crate) fn key_holders(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
-        let mut scan = StoreScan::of_all_keys(self.inner());
+        let mut scan = StoreScan::new(self.inner(), TokenRange::ALL, None, PAGE);
         std::iter::from_fn(move || {
-            let key = scan.next_visible()?;
-            Some((key, scan.holders().collect()))
+            let newest = scan.find(|newest| newest.visible)?;
+            Some((newest.key, scan.holders()))
         })
     }
 

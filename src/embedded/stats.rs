@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::KeyValueStore;
-use super::listing::StoreScan;
+use super::{KeyValueStore, listing};
 use crate::types::NodeId;
 
 /// A snapshot of a store's keys and servers, from [`KeyValueStore::stats`].
@@ -78,17 +77,16 @@ impl KeyValueStore {
         let mut keys = 0_u64;
         let mut copies = 0_u64;
         let mut counts = BTreeMap::<NodeId, ServerCounts>::new();
-        let mut scan = StoreScan::of_all_keys(inner);
-        while let Some(key) = scan.next_visible() {
+        listing::each_key(inner, |token, holders| {
             keys += 1;
-            for holder in scan.holders() {
-                copies += 1;
-                counts.entry(holder).or_default().held += 1;
+            copies += holders.len() as u64;
+            for holder in holders {
+                counts.entry(*holder).or_default().held += 1;
             }
-            if let Some(primary) = topology.replicas(key.token()).as_slice().first() {
+            if let Some(primary) = topology.replicas(token).as_slice().first() {
                 counts.entry(*primary).or_default().primaries += 1;
             }
-        }
+        });
 
         let mut servers = Vec::new();
         for member in &topology.record().members {
