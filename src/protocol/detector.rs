@@ -28,6 +28,9 @@ pub struct DetectorOptions {
     /// The lower bound of the mean, about the heartbeat interval. Without it, an ordinary pause after a burst of
     /// relayed heartbeats would convict the peer.
     pub least_mean: Time,
+    /// The upper bound of the mean. Without it, a peer whose only interval was a long one would stay unsuspected for
+    /// 18 such intervals after its death.
+    pub most_mean: Time,
     /// The upper bound of one interval, so that a partition does not distort the mean. At most 71 minutes.
     pub longest_interval: Time,
 }
@@ -35,14 +38,25 @@ pub struct DetectorOptions {
 impl Default for DetectorOptions {
     fn default() -> DetectorOptions {
         let beat = Time(100_000);
-        DetectorOptions { convict_at: 8.0, first_interval: beat, least_mean: beat, longest_interval: Time::SECOND }
+        DetectorOptions {
+            convict_at: 8.0,
+            first_interval: beat,
+            least_mean: beat,
+            most_mean: Time(250_000),
+            longest_interval: Time::SECOND,
+        }
     }
 }
 
 impl DetectorOptions {
     /// Returns the silence after which a peer with the interval `mean` is convicted.
     pub fn conviction_after(&self, mean: Time) -> Time {
-        Time((self.convict_at * LN_10 * mean.max(self.least_mean).0 as f64) as u64)
+        Time((self.convict_at * LN_10 * self.bounded(mean.0 as f64)) as u64)
+    }
+
+    /// Returns a mean interval, in microseconds, within its bounds.
+    fn bounded(&self, mean: f64) -> f64 {
+        mean.min(self.most_mean.0 as f64).max(self.least_mean.0 as f64)
     }
 }
 
@@ -78,7 +92,7 @@ impl ArrivalWindow {
     pub fn phi(&self, now: Time, options: &DetectorOptions) -> f64 {
         let mean = match self.count.min(WINDOW) {
             0 => options.first_interval.0 as f64,
-            count => (self.sum as f64 / count as f64).max(options.least_mean.0 as f64),
+            count => options.bounded(self.sum as f64 / count as f64),
         };
         now.since(self.last).0 as f64 / (mean * LN_10)
     }

@@ -8,6 +8,7 @@ const OPTIONS: DetectorOptions = DetectorOptions {
     convict_at: 8.0,
     first_interval: Time(100_000),
     least_mean: Time(1_000),
+    most_mean: Time(1_000_000),
     longest_interval: Time(1_000_000),
 };
 
@@ -82,6 +83,15 @@ fn old_partition_does_not_delay_detection() {
     arrivals.record(healed, &OPTIONS);
     let means = conviction(&arrivals, healed, &OPTIONS).0 as f64 / 100_000.0;
     assert!(means < 18.42 * 1.15, "{means}");
+}
+
+/// A restarted observer hears an old heartbeat of a dead peer, and a second later the last one.
+#[test]
+fn late_heartbeat_delays_conviction_within_bound() {
+    let options = DetectorOptions::default();
+    let mut arrivals = ArrivalWindow::new(Time(0));
+    arrivals.record(Time::SECOND, &options);
+    assert_eq!(conviction(&arrivals, Time::SECOND, &options), Time(4_605_171));
 }
 
 #[test]

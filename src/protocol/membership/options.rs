@@ -57,7 +57,8 @@ impl MembershipOptions {
     /// members, and 4.4 s for 100.
     ///
     /// The last heartbeat spreads, then the silence is convicted, then nobody refutes. This assumes that messages take
-    /// less than a round, and that fewer than one in ten is lost.
+    /// less than a round, and that fewer than one in ten is lost. If the node's last heartbeats were lost or late, the
+    /// conviction takes up to 2.8 s longer by default: see [`DetectorOptions::most_mean`].
     pub fn detection_bound(&self, members: usize) -> Time {
         self.dissemination(members).plus(self.conviction()).plus(self.lone_suspicion())
     }

@@ -252,6 +252,12 @@ fn bit_rot_spares_last_accepted_topology() {
     assert_seed_is_clean(13_051_330, Profile::Default);
 }
 
+/// Two nodes restart, and get the last heartbeats of a dead node far apart.
+#[test]
+fn late_heartbeat_does_not_hide_death() {
+    assert_seed_is_clean(15_091_370, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]

@@ -29,7 +29,7 @@ fn default_options_are_consistent() {
     assert!(suspicion.0 >= 4 * interval.0 && forget_after >= suspicion);
     assert!(isolation.0 >= 2 * interval.0 && isolation < DEFAULT().conviction());
     assert!(probe_one_in > 0);
-    let DetectorOptions { convict_at, first_interval, least_mean, longest_interval } = detector;
+    let DetectorOptions { convict_at, first_interval, least_mean, most_mean, longest_interval } = detector;
     assert!(convict_at.is_finite() && convict_at > 0.0);
-    assert!([interval, least_mean, first_interval, longest_interval, Time(u32::MAX.into())].is_sorted());
+    assert!([interval, least_mean, first_interval, most_mean, longest_interval, Time(u32::MAX.into())].is_sorted());
 }
