@@ -258,6 +258,13 @@ fn late_heartbeat_does_not_hide_death() {
     assert_seed_is_clean(15_091_370, Profile::Default);
 }
 
+/// The clocks are set back during a join. Only the new owner takes the next put, and drops it when it gets the floor.
+#[test]
+fn new_owner_drops_put_below_floor() {
+    assert_seed_is_clean(15_085_161, Profile::Default);
+    assert_seed_is_clean(15_125_658, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]

@@ -7,6 +7,7 @@ use super::StateCheck;
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
 use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown};
+use crate::cluster::check::watcher::values::is_new_owner;
 use crate::cluster::world::World;
 use crate::node::Replica;
 use crate::ring::Ring;
@@ -178,7 +179,9 @@ impl CopyCensus<'_> {
         };
         // A former owner never got the delete. It has the old copy again if damage has taken its discard from the log.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
-        (is_former_owner || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
+        // Nor did a new owner. It takes an old put until the first page brings the floor.
+        let has_missed = is_former_owner || is_new_owner(self.world, node, key);
+        (has_missed || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
     }
 
     /// REP-2: checks that the replicas of a key are equal.

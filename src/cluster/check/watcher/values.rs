@@ -11,7 +11,8 @@ use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hlc::is_from_future;
 use crate::protocol::message::Request;
 use crate::protocol::operation::Outcome;
-use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
+use crate::ring::topology::Stage;
+use crate::types::{Entry, Epoch, Key, Level, NodeId, RangeFloor, Replicas, Time, Version};
 
 /// A version that a replica is given, and the one that it held before.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(in crate::cluster) struct IncomingVersion {
     epoch: Epoch,
     is_put: bool,
     before: Option<Version>,
+    /// True if a floor in the same request may remove that version.
+    may_drop: bool,
 }
 
 impl Checkers {
@@ -136,15 +139,18 @@ impl Checkers {
 
     /// Checks the entries of a request before a replica merges them, and returns what [`Checkers::after_merge`] needs.
     pub fn before_merge(&mut self, world: &World, envelope: &Envelope) -> Vec<IncomingVersion> {
-        let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, is_put: bool| {
+        let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, floors: &[RangeFloor], is_put: bool| {
             self.check_entry(world, envelope.from, key, entry);
+            // A new owner takes any put until the first page brings the floor. Then it drops those below the floor.
+            let floor = floors.iter().find(|floor| floor.range.contains(key.token())).map(|floor| floor.floor);
             let before = world.version_at(envelope.to, key);
-            IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before }
+            let may_drop = floor.is_some() && before <= floor && is_new_owner(world, envelope.to, key);
+            IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before, may_drop }
         };
         match &envelope.body {
-            Body::Request(Request::Put { epoch, key, entry, .. }) => vec![incoming(*epoch, key, entry, true)],
-            Body::Request(Request::Absorb { epoch, entries, .. }) => {
-                entries.iter().map(|(key, entry)| incoming(*epoch, key, entry, false)).collect()
+            Body::Request(Request::Put { epoch, key, entry, .. }) => vec![incoming(*epoch, key, entry, &[], true)],
+            Body::Request(Request::Absorb { epoch, floors, entries }) => {
+                entries.iter().map(|(key, entry)| incoming(*epoch, key, entry, floors, false)).collect()
             }
             _ => Vec::new(),
         }
@@ -158,11 +164,11 @@ impl Checkers {
         request: (NodeId, RequestId),
         versions: Vec<IncomingVersion>,
     ) {
-        for IncomingVersion { key, version, epoch, is_put, before } in versions {
+        for IncomingVersion { key, version, epoch, is_put, before, may_drop } in versions {
             let (Some(watcher), Some(process)) = (&mut self.watcher, world.process(node)) else { return };
             let after = world.version_at(node, &key);
             let confirmations = watcher.confirmed.entry(node).or_default();
-            self.violations.report(world, self.values.on_merged(node, before, after));
+            self.violations.report(world, self.values.on_merged(node, if may_drop { None } else { before }, after));
             if after != before {
                 confirmations.on_held(&key, after);
                 let misplaced = watcher.moves.on_taken(node, process.replica().topology_epoch(), key.token());
@@ -203,6 +209,15 @@ impl Checkers {
 /// Returns the claim that the coordinator `node` makes by giving its client `version`.
 pub(super) fn claim(node: NodeId, answer: &ClientAnswer, version: Version) -> QuorumClaim<'_> {
     QuorumClaim { node, key: &answer.key, version, epoch: answer.planned.epoch, level: answer.level }
+}
+
+/// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+pub(in crate::cluster) fn is_new_owner(world: &World, node: NodeId, key: &Key) -> bool {
+    world.topology_at(node).is_some_and(|topology| {
+        matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
+            && topology.is_replica(node, key.token())
+            && !topology.ring().owners(key.token()).contains(node)
+    })
 }
 
 /// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
