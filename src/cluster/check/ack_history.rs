@@ -378,11 +378,12 @@ impl AckHistory {
     /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
     /// had then, or from a node that is `unaware` of its loss.
     ///
-    /// Only nodes that confirmed it count. For a version older than `newest` they are no longer known, so all count.
+    /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
+    /// than `newest` they are no longer known, so all count.
     pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version, unaware: impl Holds) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed.contains(node);
         let mut nodes = BTreeSet::new();
-        for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node)) {
+        for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
             // One node can lose a version several times, and counts once.
             nodes.insert(loss.node);
             if nodes.len() >= loss.quorum || unaware(loss.node) {

@@ -265,6 +265,12 @@ fn new_owner_drops_put_below_floor() {
     assert_seed_is_clean(15_125_658, Profile::Default);
 }
 
+/// node2 takes all keys over from node1, and then loses its disk. It has confirmed none of the writes.
+#[test]
+fn only_replica_loses_inherited_write() {
+    assert_seed_is_clean(15_086_672, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
