@@ -243,6 +243,11 @@ impl AckHistory {
         });
     }
 
+    /// Notes that the last node has left, with its tombstones and floors. The next writes may have lower versions.
+    pub fn on_emptied(&mut self, now: Time) {
+        self.keys.values_mut().filter(|history| history.may_be_gone(now)).for_each(|history| history.acked = None);
+    }
+
     /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
     pub fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
         let mut dropped = Vec::new();

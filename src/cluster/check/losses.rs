@@ -98,6 +98,9 @@ impl Checkers {
     pub(super) fn on_topology_changed(&mut self, world: &World, before: &Topology) {
         // A clearing takes effect even if the operator was told that it failed.
         self.acks.on_cleared(world.topology.record().cleared_before);
+        if world.topology.nodes().is_empty() {
+            self.acks.on_emptied(world.latest_clock());
+        }
 
         match (before.stage(), world.topology.stage()) {
             (Some(Stage::Retiring), None) => {

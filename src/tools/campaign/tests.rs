@@ -271,6 +271,12 @@ fn only_replica_loses_inherited_write() {
     assert_seed_is_clean(15_086_672, Profile::Default);
 }
 
+/// The last node leaves with a tombstone from the future. A put on the next node has a lower version, and is read.
+#[test]
+fn tombstone_leaves_with_last_node() {
+    assert_seed_is_clean(15_126_549, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
