@@ -277,6 +277,12 @@ fn tombstone_leaves_with_last_node() {
     assert_seed_is_clean(15_126_549, Profile::Default);
 }
 
+/// A trap waits for a sync that takes more than a second.
+#[test]
+fn healing_waits_for_slow_trap() {
+    assert_seed_is_clean(15_154_057, Profile::Default);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]

@@ -22,7 +22,8 @@ impl SeedRun<'_> {
         self.cluster.end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
 
-        self.wait_until(Time::SECOND, |run| !run.cluster.world().is_trap_pending())?;
+        // A trap may wait for a sync that began on a slow disk, which takes seconds.
+        self.wait_until(TIMEOUT, |run| !run.cluster.world().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
             return violation(format!("MOVE-5 '{op}' has neither a result nor an error"));
