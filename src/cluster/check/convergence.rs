@@ -54,7 +54,7 @@ pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
     has_quorum(world.topology.record())
         && world.agents().all(|(_, agent)| !agent.election().has_lost_vote())
         // A witness may tell it at any time, and then it stops serving.
-        && world.nodes.values().all(|host| !host.has_lost_unnoticed)
+        && !world.has_unnoticed_loss()
         && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
 }
 

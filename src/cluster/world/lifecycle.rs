@@ -172,6 +172,11 @@ impl World {
         is_unaware
     }
 
+    /// Returns true if some node has started on a damaged disk without noticing.
+    pub(crate) fn has_unnoticed_loss(&self) -> bool {
+        self.nodes.values().any(|host| host.has_lost_unnoticed)
+    }
+
     pub(crate) fn insert_host(&mut self, member: &Member, sink: &mut impl Sink) {
         self.labels.insert(member.id, Arc::clone(&member.label));
         self.nodes.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });

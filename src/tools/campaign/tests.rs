@@ -283,6 +283,13 @@ fn healing_waits_for_slow_trap() {
     assert_seed_is_clean(15_154_057, Profile::Default);
 }
 
+/// The only voter takes bit rot for a torn tail. It loses its vote a moment after its start, when node2 notices.
+#[test]
+fn healing_waits_for_witness_of_bit_rot() {
+    let plan = SeedPlan::draw(15_306_086, Profile::Default, Some(2), 120);
+    assert_eq!(seed_run::play(&plan).violation, None);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]

@@ -177,8 +177,10 @@ impl SeedRun<'_> {
 
     /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
-        if self.outcome.faults.contains_key(DiskCorruption::Backup.name()) {
-            // A node that runs on a backup loses its vote only when another node has noticed that.
+        if self.outcome.faults.contains_key(DiskCorruption::Backup.name()) || self.cluster.world().has_unnoticed_loss()
+        {
+            // A node that runs on a backup, or took damage for a torn tail, loses its vote only when another node has
+            // noticed that.
             self.wait_until(NOTICE_TIME, |_| false)?;
         }
         if self.cluster.leader().lost_votes.is_empty() {
