@@ -194,7 +194,7 @@ impl Replica {
     /// The caller syncs.
     pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
-        self.store.set_recovering(true).map_err(storage_error)?;
+        self.store.set_rolled_back().map_err(storage_error)?;
         self.store.log_ballot(LOST_VOTE).map_err(storage_error)?;
         Ok(())
     }

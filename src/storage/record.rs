@@ -62,8 +62,8 @@ pub enum RecordBody {
     Topology { encoded: Vec<u8> },
     /// The clock has reached `time`. The next session resumes after it.
     Clock { time: Time },
-    /// `true` while the node has lost acknowledged data and has not merged it back from other replicas.
-    Recovering { recovering: bool },
+    /// The acknowledged data that the node has lost, and has not merged back from other replicas.
+    Recovering { lost: LostData },
     /// The node acknowledges unsynced writes during this boot (never 0) of the machine. `None` says that all
     /// acknowledged writes are in the log.
     Boot { boot: Option<u128> },
@@ -71,6 +71,23 @@ pub enum RecordBody {
     Ballot { encoded: Vec<u8> },
     /// The node's SWIM incarnation. Only the node raises it, and it never falls.
     Incarnation { incarnation: u64 },
+}
+
+/// The data that a log has lost. Worse is greater. The numbers are written to the log.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum LostData {
+    /// The log is whole, or the node has been restored.
+    #[default]
+    Nothing = 0,
+    /// Unsynced records, in a power loss. The rest is a state that the store once had.
+    Unsynced = 1,
+    /// Synced records. A merge may have dropped the entries that they replaced, so older entries can be missing too.
+    Synced = 2,
+}
+
+impl LostData {
+    /// All values, by their numbers.
+    pub const ALL: [LostData; 3] = [LostData::Nothing, LostData::Unsynced, LostData::Synced];
 }
 
 /// The reason why bytes are not a valid record.
@@ -242,7 +259,7 @@ impl RecordBody {
             }
             RecordBody::Topology { encoded } | RecordBody::Ballot { encoded } => buffer.put_slice(encoded),
             RecordBody::Clock { time } => buffer.put_u64_le(time.0),
-            RecordBody::Recovering { recovering } => buffer.push(u8::from(*recovering)),
+            RecordBody::Recovering { lost } => buffer.push(*lost as u8),
             RecordBody::Boot { boot } => buffer.put_u128_le(boot.unwrap_or(0)),
             RecordBody::Incarnation { incarnation } => buffer.put_u64_le(*incarnation),
         }
@@ -261,7 +278,9 @@ impl RecordBody {
             KIND_PROMISE => RecordBody::Promise { range: get_range(bytes)?, version: get_version(bytes)? },
             KIND_TOPOLOGY => RecordBody::Topology { encoded: take(bytes).to_vec() },
             KIND_CLOCK => RecordBody::Clock { time: Time(bytes.try_get_u64_le()?) },
-            KIND_RECOVERING if matches!(bytes, [0 | 1]) => RecordBody::Recovering { recovering: bytes.get_u8() == 1 },
+            KIND_RECOVERING if matches!(bytes, [0..=2]) => {
+                RecordBody::Recovering { lost: LostData::ALL[usize::from(bytes.get_u8())] }
+            }
             KIND_BOOT => RecordBody::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) },
             KIND_BALLOT => RecordBody::Ballot { encoded: take(bytes).to_vec() },
             KIND_INCARNATION => RecordBody::Incarnation { incarnation: bytes.try_get_u64_le()? },

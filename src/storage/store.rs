@@ -15,6 +15,9 @@
 //! tombstone could be dropped, and the value that it deleted could arrive afterwards. A floor is forgotten when its range
 //! is discarded, and stays for good where data was cleared.
 //!
+//! **A log that has lost synced records** may lack a key that was never deleted: a merge has dropped its old entry, and
+//! the new one is lost. Until such a store is restored, its floors refuse no entry of another replica.
+//!
 //! The lock order is: the merge, the control records, shards ascending, then the cache's or the log's own locks.
 //!
 //! A read that misses the cache keeps its shard locked during the I/O, so that a merge cannot move the record. After a
@@ -24,7 +27,7 @@
 use super::cache::{Cache, CacheIndex};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
-use super::record::{HEADER_BYTES, RecordBody};
+use super::record::{HEADER_BYTES, LostData, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
@@ -160,7 +163,8 @@ impl Store {
 
     /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
-        let bound = |shard: &Shard, known| if known { Version::ZERO } else { shard.floor(key.token()) };
+        let lost = self.control().latest.lost;
+        let bound = |shard: &Shard, known| if known { Version::ZERO } else { deleted_upto(shard, key, lost) };
         self.apply(epoch, key, entry, bound)
     }
 
@@ -221,8 +225,9 @@ impl Store {
 
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
     pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
+        let lost = self.control().latest.lost;
         let shard = self.shard_in(epoch, key)?;
-        let is_above_floor = shard.floor(key.token()) < version;
+        let is_above_floor = deleted_upto(&shard, key, lost) < version;
         Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
     }
 
@@ -409,4 +414,14 @@ impl Store {
     fn staged(&self, at: Location) -> Option<LogPosition> {
         self.log.is_staged(at).then(|| at.into())
     }
+}
+
+/// Returns the version up to which a missing `key` is known to be deleted, in a store that has `lost` this data.
+fn deleted_upto(shard: &Shard, key: &Key, lost: LostData) -> Version {
+    if lost < LostData::Synced {
+        return shard.floor(key.token());
+    }
+    // A clearing and a tombstone that no merge has dropped yet are still proof.
+    let droppable = shard.get(key).map_or(Version::ZERO, |slot| slot.version);
+    shard.cleared.at(key.token()).max(droppable)
 }

@@ -281,3 +281,50 @@ fn restore_drops_deleted_values() {
         assert_eq!(cluster.get(b"plum", &PLAIN).unwrap().value.as_deref(), Some(&b"ripe"[..]));
     }
 }
+
+/// Only node2 gets a new value, and a merge drops the old one from its log. Then damage takes the new one. The floor of
+/// node2 must not pass for proof of a delete, or the next repair would drop the old value from all replicas.
+#[test]
+fn damage_to_merged_log_deletes_no_key() {
+    for nodes in [2, 3] {
+        let config = ClusterConfig { nodes, vnodes: 2, segment_bytes: 2_048, recover_prefix: true, ..small(1) };
+        let disk = MemoryDisk::new();
+        let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
+        let find = |value: &[u8]| {
+            disk.dump().into_iter().filter(|(name, _)| name.starts_with("node2/")).find_map(|(name, bytes)| {
+                let offset = bytes.windows(value.len()).position(|window| window == value)?;
+                Some((name, bytes, offset))
+            })
+        };
+        // Its size makes a merge of its segment worthwhile, once it is garbage.
+        let old = b"old value ".repeat(300);
+
+        let mut cluster = open();
+        cluster.put(b"apple", &old, &at(Level::All)).unwrap();
+        cluster.delete(b"pear", &at(Level::All)).unwrap();
+        cluster.advance(Time::SECOND);
+        cluster.repair().unwrap();
+        // These segments have no garbage, so they keep the floor apart from the damage.
+        fill(&mut cluster, 100);
+
+        for node in cluster.members().iter().filter(|node| *node != "node2") {
+            cluster.kill(node).unwrap();
+        }
+        cluster.put(b"apple", b"new value", &at(Level::One)).unwrap();
+        for number in 0..100 {
+            cluster.put(format!("later{number}").as_bytes(), b"value", &at(Level::One)).unwrap();
+        }
+        cluster.advance(Time(5_000_000));
+        drop(cluster);
+
+        assert!(find(&old).is_none(), "no merge has dropped the old value");
+        let (name, mut bytes, offset) = find(b"new value").unwrap();
+        bytes[offset] ^= 1;
+        disk.plant(&name, &bytes);
+
+        let mut cluster = open();
+        cluster.repair().unwrap();
+        assert!(cluster.get(b"apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old), "{nodes} nodes");
+        assert_sound(&mut cluster);
+    }
+}

@@ -6,7 +6,7 @@ use kvsim::SyncPolicy;
 use kvsim::internals::storage::StorageError;
 use kvsim::internals::storage::disk::MemoryDisk;
 use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use kvsim::internals::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordBody, SegmentHeader};
+use kvsim::internals::storage::record::{self, FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader};
 use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
 use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -76,7 +76,7 @@ fn settles(disk: &MemoryDisk, is_forged: bool) {
                 assert!(recovered.set_aside.is_some());
                 let bodies: Vec<&RecordBody> = records.iter().map(|record| &record.body).collect();
                 assert!(bodies.ends_with(&[
-                    &RecordBody::Recovering { recovering: true },
+                    &RecordBody::Recovering { lost: LostData::Synced },
                     &RecordBody::Ballot { encoded: vec![] }
                 ]));
                 is_stable(disk, &records);

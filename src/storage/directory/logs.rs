@@ -7,7 +7,7 @@ use super::{Directory, node_uid};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use crate::storage::record::RecordBody;
+use crate::storage::record::{LostData, RecordBody};
 use crate::types::sync::Arc;
 use crate::types::{NodeId, Time};
 
@@ -49,7 +49,7 @@ impl LogSummary {
         let (_, recovery) = Log::open(disk, identity, options, &mut |_, record| match record.body {
             RecordBody::Topology { encoded } => topology = Some(encoded),
             RecordBody::Ballot { encoded } => ballot = Some(encoded),
-            RecordBody::Recovering { recovering } => is_recovering = recovering,
+            RecordBody::Recovering { lost } => is_recovering = lost != LostData::Nothing,
             RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
             RecordBody::Clock { time: logged } => time = time.max(logged),
             _ => {}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
-use crate::storage::record::{Record, RecordBody};
+use crate::storage::record::{LostData, Record, RecordBody};
 use crate::types::rng::Rng;
 use crate::types::{Entry, Key, NodeId, Time, Token, TokenRange, Version};
 
@@ -38,7 +38,7 @@ pub(in crate::storage) fn body(number: u64) -> RecordBody {
         5 => RecordBody::Floor { range, version },
         7 => RecordBody::Topology { encoded: vec![number as u8; 20] },
         8 => RecordBody::Clock { time: Time(number) },
-        9 => RecordBody::Recovering { recovering: number.is_multiple_of(2) },
+        9 => RecordBody::Recovering { lost: LostData::ALL[number as usize % 3] },
         _ => {
             let key = Key::new(format!("key{}", number % 7).into_bytes()).unwrap();
             let value = (!number.is_multiple_of(4)).then(|| vec![number as u8; number as usize % 41].into());

@@ -42,7 +42,7 @@ fn record_encoding_is_pinned() {
     insta::assert_snapshot!(shown(&RecordBody::Promise { range: range(3, 4), version: version() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
     insta::assert_snapshot!(shown(&RecordBody::Topology { encoded: vec![1, 2, 3] }), @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203");
     insta::assert_snapshot!(shown(&RecordBody::Clock { time: Time(6) }), @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 0600000000000000");
-    insta::assert_snapshot!(shown(&RecordBody::Recovering { recovering: true }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
+    insta::assert_snapshot!(shown(&RecordBody::Recovering { lost: LostData::Unsynced }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
     insta::assert_snapshot!(shown(&RecordBody::Boot { boot: Some(0x0123) }), @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 23010000000000000000000000000000");
     insta::assert_snapshot!(shown(&RecordBody::Ballot { encoded: vec![1, 2, 3] }), @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203");
     insta::assert_snapshot!(shown(&RecordBody::Incarnation { incarnation: 6 }), @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 0600000000000000");
@@ -164,7 +164,7 @@ fn encode_reuses_buffer() {
 #[test]
 fn invalid_body_is_rejected() {
     let mut record = Vec::new();
-    encode(&mut record, 3, 101, 99, Epoch(5), &RecordBody::Recovering { recovering: true });
+    encode(&mut record, 3, 101, 99, Epoch(5), &RecordBody::Recovering { lost: LostData::Unsynced });
     let mut decoded = |kind: u8, body: &[u8]| {
         record.truncate(FRAME_BYTES);
         record.extend_from_slice(body);
@@ -194,7 +194,7 @@ fn invalid_body_is_rejected() {
         (KIND_FLOOR, &[0; 33]),
         (KIND_CLOCK, &[0; 7]),
         (KIND_CLOCK, &[0; 9]),
-        (KIND_RECOVERING, &[2]),
+        (KIND_RECOVERING, &[3]),
         (KIND_RECOVERING, &[]),
         (KIND_INCARNATION, &[0; 7]),
         (KIND_INCARNATION, &[0; 9]),
@@ -240,7 +240,7 @@ fn any_body() -> impl Strategy<Value = RecordBody> {
         (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Promise { range, version }),
         vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Topology { encoded }),
         any::<u64>().prop_map(|time| RecordBody::Clock { time: Time(time) }),
-        any::<bool>().prop_map(|recovering| RecordBody::Recovering { recovering }),
+        prop::sample::select(LostData::ALL.to_vec()).prop_map(|lost| RecordBody::Recovering { lost }),
         any::<Option<std::num::NonZeroU128>>().prop_map(|boot| RecordBody::Boot { boot: boot.map(Into::into) }),
         vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Ballot { encoded }),
         any::<u64>().prop_map(|incarnation| RecordBody::Incarnation { incarnation }),

@@ -16,7 +16,7 @@ pub struct LatestRecords {
     /// The location of the newest record, by [`RecordBody::kind`].
     pub locations: BTreeMap<u8, Location>,
     pub time: Time,
-    pub recovering: bool,
+    pub lost: LostData,
     pub boot: Option<u128>,
     pub incarnation: u64,
     pub is_ballot_lost: bool,
@@ -58,7 +58,7 @@ impl ControlRecords {
                 return;
             }
             RecordBody::Clock { time } => self.latest.time = *time,
-            RecordBody::Recovering { recovering } => self.latest.recovering = *recovering,
+            RecordBody::Recovering { lost } => self.latest.lost = *lost,
             RecordBody::Boot { boot } => self.latest.boot = *boot,
             RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
             RecordBody::Incarnation { incarnation } => self.latest.incarnation = *incarnation,
@@ -187,7 +187,14 @@ pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo
 impl Store {
     /// Logs whether the node is recovering, if that is a change. Sync before answering.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<LogPosition> {
-        Ok(self.log_if(RecordBody::Recovering { recovering }, |latest| latest.recovering != recovering)?)
+        let lost = if recovering { LostData::Unsynced } else { LostData::Nothing };
+        Ok(self.log_if(RecordBody::Recovering { lost }, |latest| (latest.lost != LostData::Nothing) != recovering)?)
+    }
+
+    /// Logs that the node is recovering because it has lost synced records. Sync before answering.
+    pub fn set_rolled_back(&self) -> StoreResult<LogPosition> {
+        let lost = LostData::Synced;
+        Ok(self.log_if(RecordBody::Recovering { lost }, |latest| latest.lost != lost)?)
     }
 
     /// Returns the boot of the machine in which unsynced writes were last acknowledged, unless none of them can be lost.

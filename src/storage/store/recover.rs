@@ -62,7 +62,8 @@ impl Store {
             }
         })?;
 
-        let LatestRecords { time: clock, recovering, incarnation, .. } = control.latest;
+        let LatestRecords { time: clock, lost, incarnation, .. } = control.latest;
+        let recovering = lost != LostData::Nothing;
         let store = Store {
             log,
             table,

@@ -106,7 +106,7 @@ impl NaiveReplay {
             RecordBody::Promise { range, version } => self.promises.push((range, Some(version))),
             RecordBody::Topology { .. } => self.epoch = epoch,
             RecordBody::Clock { time } => self.latest.time = time,
-            RecordBody::Recovering { recovering } => self.latest.recovering = recovering,
+            RecordBody::Recovering { lost } => self.latest.lost = lost,
             RecordBody::Boot { boot } => self.latest.boot = boot,
             RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
             RecordBody::Incarnation { incarnation } => self.latest.incarnation = incarnation,

@@ -12,7 +12,7 @@ use crate::cluster::world::host::Host;
 use crate::cluster::{World, push_bounded};
 use crate::protocol::election::HardState;
 use crate::storage::log::{LogFollower, LogIdentity};
-use crate::storage::record::{Record, RecordBody};
+use crate::storage::record::{LostData, Record, RecordBody};
 
 #[derive(Debug, Default)]
 pub(super) struct LogRecorder {
@@ -120,7 +120,8 @@ fn describe(world: &World, Record { sequence, epoch, body, .. }: Record) -> LogR
         RecordBody::Promise { version, .. } => ("promise", format!("up to version {version}")),
         RecordBody::Topology { .. } => ("ring", format!("epoch {}", epoch.0)),
         RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
-        RecordBody::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),
+        RecordBody::Recovering { lost: LostData::Nothing } => ("recovery", "ends".to_owned()),
+        RecordBody::Recovering { .. } => ("recovery", "begins".to_owned()),
         RecordBody::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
         RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(&encoded).unwrap_or_default();

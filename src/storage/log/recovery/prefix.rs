@@ -11,7 +11,7 @@ use crate::storage::disk::{Disk, if_found};
 use crate::storage::log::Location;
 use crate::storage::log::files::{self, LogFiles, LossMarker};
 use crate::storage::log::writer::WrittenEnd;
-use crate::storage::record::{self, Record, RecordBody};
+use crate::storage::record::{self, LostData, Record, RecordBody};
 use crate::types::Epoch;
 
 /// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
@@ -54,7 +54,8 @@ pub fn log_loss(
     epoch: Epoch,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
-    let mut bodies = vec![RecordBody::Recovering { recovering: true }];
+    let lost = if loss == LossMarker::Promises { LostData::Synced } else { LostData::Unsynced };
+    let mut bodies = vec![RecordBody::Recovering { lost }];
     if loss == LossMarker::Promises {
         // An empty ballot says that the votes are lost.
         bodies.push(RecordBody::Ballot { encoded: Vec::new() });

@@ -478,3 +478,35 @@ proptest! {
         assert_sound(&other);
     }
 }
+
+#[test]
+fn rolled_back_store_absorbs_below_floor() {
+    let disk = MemoryDisk::new();
+    let (store, _) = open(&disk, 1 << 20);
+    let absorbs = |store: &Store, number, time| {
+        let lacks = store.lacks(store.epoch(), &key(number), version(time)).unwrap().found;
+        assert_eq!(store.absorb(store.epoch(), &key(number), &entry(time)).is_ok(), lacks);
+        lacks
+    };
+    store.raise_epoch(Epoch(1), b"ring", &[], version(2)).unwrap();
+    put(&store, 1, &tombstone(6));
+    store.raise_floor(Epoch(1), &[TokenRange::ALL], version(9)).unwrap();
+    store.set_recovering(true).unwrap();
+    assert!(!absorbs(&store, 2, 5), "a power loss leaves the floors true");
+
+    // Neither a later power loss nor a restart makes the floors true again.
+    store.set_rolled_back().unwrap();
+    store.set_recovering(true).unwrap();
+    store.sync().unwrap();
+    drop(store);
+    let (store, _) = open(&disk, 1 << 20);
+    assert!(!absorbs(&store, 2, 2), "it was cleared");
+    assert!(!absorbs(&store, 1, 5), "the tombstone is still there");
+    assert!(store.put(Epoch(1), &key(2), &entry(5)).is_err(), "a late put is no copy from a replica");
+    assert!(absorbs(&store, 1, 7) && absorbs(&store, 2, 5));
+
+    store.set_recovering(false).unwrap();
+    assert!(!absorbs(&store, 3, 5));
+    assert_eq!(get(&store, 2), Some(entry(5)));
+    assert_sound(&store);
+}

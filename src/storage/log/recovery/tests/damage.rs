@@ -203,7 +203,7 @@ fn invalid_last_record_is_refused() {
         3,
         0,
         Epoch(0),
-        &record::RecordBody::Recovering { recovering: true },
+        &record::RecordBody::Recovering { lost: record::LostData::Synced },
     );
     *bytes.last_mut().unwrap() = 9;
     record::seal(&mut bytes[start..], record::seed(UID, 1));
@@ -250,7 +250,9 @@ fn missing_newest_segment_is_refused() {
 
     let (_, recovered, replayed) = open(&shortened, recover_prefix()).unwrap();
     assert!(recovered.note("node1").is_some_and(|note| note.contains("its newest segment is missing")));
-    assert!(bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering { recovering: true }));
+    assert!(
+        bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering { lost: record::LostData::Synced })
+    );
     let (_, again, _) = open(&shortened, one_segment()).unwrap();
     assert_eq!(again.note("node1"), None);
 }

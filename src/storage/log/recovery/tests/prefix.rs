@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::storage::record::RecordBody;
+use crate::storage::record::{LostData, RecordBody};
 
 /// A log of `count` records in several segments, damaged in the third record of segment `number`; and how many records
 /// precede that.
@@ -21,7 +21,7 @@ fn damaged(count: u64, number: usize) -> (MemoryDisk, u64) {
 
 /// What the log says of it: data is lost, and what the node promised.
 fn lost() -> [RecordBody; 2] {
-    [RecordBody::Recovering { recovering: true }, RecordBody::Ballot { encoded: Vec::new() }]
+    [RecordBody::Recovering { lost: LostData::Synced }, RecordBody::Ballot { encoded: Vec::new() }]
 }
 
 /// The sequence number in a segment's name.
@@ -67,7 +67,7 @@ fn power_loss_marker_keeps_ballot() {
     let disk = written(10, 400, &[]);
     disk.create("node1/RECOVERING").unwrap();
     let (_, _, replayed) = open(&disk, recover_prefix()).unwrap();
-    assert_eq!(bodies(&replayed)[10..], lost()[..1]);
+    assert_eq!(bodies(&replayed)[10..], [RecordBody::Recovering { lost: LostData::Unsynced }]);
     assert!(!disk.dump().contains_key("node1/RECOVERING"));
 }
 
