@@ -318,6 +318,10 @@ impl Replica {
 
         let result = match origin {
             Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,
+            Origin::Unconfirmed => {
+                self.store.check_promise(epoch, key, entry.version)?;
+                self.store.put(epoch, key, entry)?
+            }
             Origin::ReadRepair => self.store.absorb(epoch, key, entry)?,
         };
         let (position, newer) = match result {

@@ -100,6 +100,9 @@ pub enum Origin {
     Hint,
     /// Another replica, where a read found it.
     ReadRepair,
+    /// A client's write that a new owner may have taken before it knew the floor of the range. A replica refuses it at
+    /// or below its promise, even if it has the entry.
+    Unconfirmed,
 }
 
 /// A replica's answer to a request that it has carried out.

@@ -161,6 +161,12 @@ impl Store {
         self.apply(epoch, key, entry, bound)
     }
 
+    /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the store has.
+    pub fn check_promise(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<()> {
+        let promised = self.shard_in(epoch, key)?.bound(key.token());
+        if version <= promised { Err(StoreRefusal::BelowFloor(promised)) } else { Ok(()) }
+    }
+
     /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
         let lost = self.control().latest.lost;

@@ -1,6 +1,6 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
-use kvsim::api::KillStage;
+use kvsim::api::{HealScope, KillStage, RequestOptions};
 use kvsim::cluster::{ClusterConfig, Probe, Trap, TrapEffect};
 use kvsim::internals::types::{Level, Time};
 
@@ -68,4 +68,30 @@ fn virtual_time_never_runs_backwards() {
     cluster.advance_part(Time::SECOND);
     cluster.advance_part(Time(1));
     assert_eq!(cluster.now(), Time::SECOND);
+}
+
+/// A put is lost, and a repair raises the floor above it. When it is sent again, only a joining node takes it, and drops
+/// it with the first page. That acknowledgement must not count when the node takes over.
+#[test]
+fn put_below_floor_is_not_acknowledged_by_new_owner() {
+    for slowness in 10..50 {
+        let mut cluster = cluster_of(2, ClusterConfig { replicas: 1, ..small(slowness) });
+        let via = RequestOptions { via: Some("node2".to_owned()), ..RequestOptions::default() };
+        let keys = (0..20).map(|number| format!("key{number}").into_bytes());
+        keys.clone().for_each(|key| drop(cluster.delete(&key, &via).unwrap()));
+
+        cluster.partition(&[vec!["node2".to_owned()], vec!["node1".to_owned()]], true).unwrap();
+        let puts: Vec<_> = keys.map(|key| (cluster.start_put(&key, b"late", &via).unwrap(), key)).collect();
+        cluster.advance(Time(2_000));
+        cluster.heal(HealScope::Network);
+        cluster.repair().unwrap();
+        cluster.start_add_node("node3", 4.0).unwrap();
+        cluster.slow("node3", slowness as f64).unwrap();
+        cluster.advance(Time(5_000_000));
+
+        for (put, key) in puts {
+            let is_acknowledged = cluster.take_answer(put).unwrap().is_ok();
+            assert!(!is_acknowledged || cluster.get(&key, &via).unwrap().value.is_some(), "{slowness} times slower");
+        }
+    }
 }

@@ -191,7 +191,9 @@ impl Checkers {
         match &envelope.body {
             Body::Request(request) => {
                 match request {
-                    Request::Put { origin: Origin::Client | Origin::Hint, .. } => self.last_put = world.now,
+                    Request::Put { origin: Origin::Client | Origin::Hint | Origin::Unconfirmed, .. } => {
+                        self.last_put = world.now
+                    }
                     Request::Get { .. } => self.event.reader = Some(node),
                     _ => {}
                 }

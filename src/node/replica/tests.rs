@@ -168,3 +168,20 @@ fn only_lost_vote_is_replaced() {
         assert_eq!(open(&disk).1.ballot, restored.ballot);
     }
 }
+
+/// The donor has only promised, but another old owner may have raised its floor. A repair would then drop the entry.
+#[test]
+fn unconfirmed_put_is_refused_below_promise() {
+    let replica = owner();
+    let is_stored = |time, origin| {
+        let (key, entry) = keyed_entry("apple", Some("red"), time);
+        replica.stage(Time(1), &Request::Put { epoch: Epoch(1), key, entry, origin }).is_ok()
+    };
+    assert!(is_stored(3, Origin::Client));
+    let floors = [RangeFloor { range: TokenRange::ALL, floor: Version::ZERO, promised: version_at(5) }];
+    replica.absorb(Epoch(1), &floors, &[]).unwrap();
+
+    assert!(is_stored(3, Origin::Client));
+    assert!(!is_stored(3, Origin::Unconfirmed));
+    assert!(is_stored(6, Origin::Unconfirmed));
+}

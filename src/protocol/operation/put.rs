@@ -91,8 +91,8 @@ impl Operation {
     /// Continues the put under a newer plan, with the same version. An older plan is ignored.
     ///
     /// The acknowledgements so far stay if the plan has the next epoch and the driver says that it `may_keep_answers`:
-    /// no replica has been restored since. Otherwise it returns `false`, and the driver must drop the answers to earlier
-    /// sends.
+    /// no replica has been restored since. When new owners take over, an old owner must have acknowledged too. Otherwise
+    /// it returns `false`, and the driver must drop the answers to earlier sends.
     pub fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
         let put = self.as_put();
         if plan.epoch <= put.write.progress.plan.epoch {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::protocol::membership::DataHealth;
+use crate::protocol::message::Origin;
 use crate::protocol::testing::{entry, ids, version};
 use crate::ring::topology::{ReadPlan, TopologyRecord, WritePlan};
 use crate::types::Epoch;
@@ -44,8 +45,9 @@ fn behind(epoch: u64) -> Result<Reply, Refusal> {
 /// Describes a step in a few words: `put v10 e1 to 2` sends version 10 to node 2 in epoch 1.
 fn describe(step: &Step<'_>) -> String {
     match step {
-        Step::Send { to, request: Request::Put { epoch, entry, .. } } => {
-            format!("put v{} e{} to {}", entry.version.time.0, epoch.0, to.0)
+        Step::Send { to, request: Request::Put { epoch, entry, origin, .. } } => {
+            let mark = if *origin == Origin::Unconfirmed { " unconfirmed" } else { "" };
+            format!("put{mark} v{} e{} to {}", entry.version.time.0, epoch.0, to.0)
         }
         Step::Send { to, request: Request::Get { epoch, .. } } => format!("get e{} to {}", epoch.0, to.0),
         Step::Send { to, request: Request::Version { epoch, .. } } => format!("version e{} to {}", epoch.0, to.0),

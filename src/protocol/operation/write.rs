@@ -147,7 +147,14 @@ impl QuorumWrite {
     ///
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may acknowledge and then
     /// die, and its death may be the reason for the new epoch.
-    pub fn replan(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+    pub fn replan(&mut self, plan: WritePlan, mut may_keep_answers: bool) -> bool {
+        if self.rests_on_new_owner(&plan)
+            && let Request::Put { origin: origin @ (Origin::Client | Origin::Unconfirmed), .. } = &mut self.request
+        {
+            *origin = Origin::Unconfirmed;
+            may_keep_answers = false;
+        }
+
         let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
         for before in old.iter() {
             let Some(replica) = self.progress.get_mut(before.node) else {
@@ -164,6 +171,17 @@ impl QuorumWrite {
         self.progress.recount(is_done);
         self.resend();
         answers_stay
+    }
+
+    /// Returns `true` if a new owner that may have the entry takes over in `plan`, and no old owner has acknowledged it.
+    ///
+    /// A new owner takes any version until the first page brings the floor. The entry may be below that floor, and then
+    /// the page or a later repair drops it. Only the acknowledgement of an old owner rules that out.
+    fn rests_on_new_owner(&self, plan: &WritePlan) -> bool {
+        let is_old = |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
+        let takes_over = |replica: &ReplicaProgress| !is_old(replica) && plan.current.replicas.contains(replica.node);
+        self.progress.iter().any(|replica| takes_over(replica) && may_have_applied(replica))
+            && !self.progress.iter().any(|replica| is_old(replica) && is_done(replica))
     }
 
     /// Starts over under `plan` with the higher `version`. No answer stays, but clients may have seen the old version.
