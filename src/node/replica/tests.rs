@@ -185,3 +185,18 @@ fn unconfirmed_put_is_refused_below_promise() {
     assert!(!is_stored(3, Origin::Unconfirmed));
     assert!(is_stored(6, Origin::Unconfirmed));
 }
+
+#[test]
+fn only_new_owner_drops_entries_below_donor_floor() {
+    for (owner, stage, is_kept) in [(1, None, true), (2, Some(Stage::Copying), false)] {
+        let replica = replica();
+        replica.adopt(&topology(1, owner, stage)).unwrap();
+        let (key, entry) = keyed_entry("apple", Some("red"), 3);
+        replica.put(Epoch(1), &key, &entry, Origin::Client).unwrap();
+
+        let floors = [RangeFloor { range: TokenRange::ALL, floor: version_at(5), promised: version_at(5) }];
+        replica.absorb(Epoch(1), &floors, &[]).unwrap();
+        assert_eq!(replica.store.peek(&key).unwrap().is_some(), is_kept, "{stage:?}");
+        assert!(replica.store.check_promise(Epoch(1), &key, version_at(5)).is_err());
+    }
+}

@@ -85,8 +85,14 @@ impl Replica {
     }
 
     pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
-        if !floors.is_empty() {
+        if self.topology.load().stage().is_some() {
             self.store.inherit(epoch, floors)?;
+        } else {
+            // A node that is being restored keeps its entries, because the donor may die before it has sent them again.
+            // The restore drops the deleted ones separately.
+            for floor in floors {
+                self.store.promise(epoch, &[floor.range], floor.promised)?;
+            }
         }
 
         let mut applied = 0;
