@@ -275,7 +275,9 @@ pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId)
         let started = world.process(node).map(|process| process.started);
         started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_healthy(node)
     };
-    world.network_sound_since().is_some_and(is_long_ago) && is_running(observer) && is_running(node)
+    // A node that is out of the ring gets no gossip. Without a leader to end its change, it goes on running.
+    let can_hear = || !is_removed(&world.topology, observer);
+    world.network_sound_since().is_some_and(is_long_ago) && is_running(observer) && is_running(node) && can_hear()
 }
 
 /// MEM-1: returns true if `node` has been down, without other faults, for long enough that `observer` must know.

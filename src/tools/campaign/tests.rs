@@ -290,6 +290,13 @@ fn healing_waits_for_witness_of_bit_rot() {
     assert_eq!(seed_run::play(&plan).violation, None);
 }
 
+/// A join aborts, and the only voter loses its disk before the joiner is stopped.
+#[test]
+fn removed_node_may_keep_old_view() {
+    let plan = SeedPlan::draw(15_723_369, Profile::Default, Some(2), 300);
+    assert_eq!(seed_run::play(&plan).violation, None);
+}
+
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
