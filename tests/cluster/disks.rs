@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::api::{DiskCorruption, DiskFault, Error, OpenReport, RequestOptions};
+use kvsim::api::{DiskCorruption, DiskFault, Error, FaultInjection, OpenReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::internals::types::{Level, Time};
@@ -327,4 +327,53 @@ fn damage_to_merged_log_deletes_no_key() {
         assert!(cluster.get(b"apple", &PLAIN).unwrap().value.is_some_and(|value| *value == *old), "{nodes} nodes");
         assert_sound(&mut cluster);
     }
+}
+
+/// node1 keeps its log up to the tombstone. node2 has the floor, but is recovering from a power loss.
+#[test]
+fn restore_after_power_loss_drops_deleted_values() {
+    let config = ClusterConfig { nodes: 2, recover_prefix: true, ..small(1) };
+    let disk = MemoryDisk::new();
+    let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
+    let mut cluster = open();
+    cluster.put(b"apple", b"ripe", &PLAIN).unwrap();
+    cluster.delete(b"apple", &PLAIN).unwrap();
+    cluster.advance(Time::SECOND);
+    cluster.repair().unwrap();
+    cluster.cut_power("node2").unwrap();
+    drop(cluster);
+
+    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node1/")).unwrap();
+    let tombstone = bytes.windows(5).rposition(|window| window == b"apple").unwrap();
+    bytes[tombstone] ^= 1;
+    disk.plant(&name, &bytes);
+
+    let mut cluster = open();
+    cluster.remove_node("node2", false).unwrap();
+    assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None);
+}
+
+/// Without the floor, node1 would acknowledge a put that the next repair drops.
+#[test]
+fn wiped_node_gets_floors_despite_power_losses() {
+    let mut cluster = cluster_of(3, ClusterConfig { recover_prefix: true, ..small(1) });
+    cluster.advance(Time(10_000_000));
+    let deleted = cluster.delete(b"apple", &at(Level::All)).unwrap().version;
+    cluster.advance(Time::SECOND);
+    cluster.repair().unwrap();
+
+    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
+    for node in ["node2", "node3"] {
+        cluster.cut_power(node).unwrap();
+    }
+    for node in ["node1", "node2", "node3"] {
+        cluster.restart(node).unwrap();
+    }
+    cluster.advance(Time(3_000_000));
+
+    for node in ["node2", "node3"] {
+        cluster.kill(node).unwrap();
+    }
+    cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
+    assert!(cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version > deleted);
 }

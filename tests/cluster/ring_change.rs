@@ -800,3 +800,13 @@ fn owner_power_loss_blocks_floor_raise() {
     }
     assert_eq!(repair.moved().left_out, [NodeId(3)].into());
 }
+
+#[test]
+fn damaged_node_is_not_restored_without_its_donor() {
+    let mut world = World::with_nodes(2, 2);
+    world.write(0..10, 1);
+    world.replicas[&NodeId(2)].mark_rolled_back().unwrap();
+    world.down = [NodeId(1)].into();
+    assert_eq!(world.change(Change::Restore(NodeId(2))), ChangeOutcome::Aborted { silent: NodeId(1) });
+    assert!(world.replicas[&NodeId(2)].is_recovering());
+}

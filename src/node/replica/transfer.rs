@@ -136,6 +136,7 @@ impl Replica {
     }
 
     pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
+        let has_true_floors = !self.is_recovering() || self.store.has_lost_only_unsynced();
         let mut keys = Vec::new();
         let mut deleted = Vec::new();
         let mut last_position = None;
@@ -145,7 +146,7 @@ impl Replica {
             last_position = last_position.max(lacks.staged);
             if lacks.found {
                 keys.push(key.clone());
-            } else if *version <= lacks.floor && !self.is_recovering() {
+            } else if *version <= lacks.floor && has_true_floors {
                 deleted.push((key.clone(), lacks.floor));
             }
         }

@@ -12,7 +12,8 @@
 //! # Deletes that a node has lost
 //! An old log may hold a value whose tombstone the donors have purged since. No page can replace that value, and it would
 //! come back once the donors leave the ring. So a restore also shows the node's versions to its donors, and the node
-//! drops those that their floors cover.
+//! drops those that their floors cover. If other replicas have lost data too, they may push such a value themselves. The
+//! versions are then shown last, to all replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +32,8 @@ pub struct Rejoin {
     kind: RejoinKind,
     /// True once a new epoch was published after the node's present run had answered.
     has_raised_epoch: bool,
+    /// True if the deleted values have yet to be dropped when the running streams are synced.
+    prunes_last: bool,
 }
 
 /// The work of a [`Rejoin`].
@@ -38,7 +41,8 @@ pub struct Rejoin {
 pub enum RejoinKind {
     /// The node pushes what it holds outside its ranges to the owners, and discards it.
     HandOff,
-    /// The node merges its ranges from the replicas that answer. No operation is under way.
+    /// The node merges its ranges from the replicas that answer, unless it has lost synced records and they are too
+    /// few. No operation is under way.
     OfflineRestore,
     /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a write that a silent
     /// replica may hold.
@@ -47,7 +51,7 @@ pub enum RejoinKind {
 
 impl Rejoin {
     pub fn new(node: NodeId, kind: RejoinKind) -> Rejoin {
-        Rejoin { node, kind, has_raised_epoch: false }
+        Rejoin { node, kind, has_raised_epoch: false, prunes_last: false }
     }
 
     /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of them are sound.
@@ -83,6 +87,14 @@ impl Rejoin {
             (ChangePhase::Sync, RejoinKind::HandOff) => {
                 run.discard([(node, run.topology.foreign_ranges(node).collect())].into());
             }
+            (ChangePhase::Sync, _) if self.prunes_last => {
+                self.prunes_last = false;
+                let mut plan = StreamPlan::default();
+                for (range, owners) in self.ranges(&run.topology) {
+                    plan.add(StreamKind::Prune, owners.as_slice(), &[node], range);
+                }
+                run.stream(plan);
+            }
             (ChangePhase::Sync, _) => run.enter(ChangePhase::Finish, [(node, Request::Restored { epoch })]),
             _ => run.complete(),
         }
@@ -113,7 +125,7 @@ impl Rejoin {
         }
     }
 
-    /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, all
+    /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, the other
     /// replicas push what they still have. They cannot send pages of values while they are recovering.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
@@ -129,18 +141,25 @@ impl Rejoin {
             let donors: Replicas = owners.as_slice().iter().copied().filter(is_sound).take(needed).collect();
             is_short |= donors.len() < needed;
             from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            from_all.add(StreamKind::Push, owners.as_slice(), &[node], range);
             from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
-            from_all.add(StreamKind::Prune, donors.as_slice(), &[node], range);
+            // Only a merge brings the floors and promises.
+            from_all.add(StreamKind::Merge, donors.as_slice(), &[node], range);
+            from_all.add(StreamKind::Push, owners.without(&donors).as_slice(), &[node], range);
         }
 
-        if self.kind == RejoinKind::OnlineRestore {
-            // A silent replica may hold an acknowledged write that the others lack.
-            let awaited = run.silent_targets().next();
-            if is_short && let Some(silent) = awaited {
-                run.give_up(silent);
-                return;
-            }
+        // A silent replica may hold an acknowledged write that the others lack. If the node has lost synced records, its
+        // floors could later pass for proof that this write was deleted.
+        let is_online = self.kind == RejoinKind::OnlineRestore;
+        let awaited = run.silent_targets().next();
+        if is_short
+            && (is_online || run.lost_vote.contains(&node))
+            && let Some(silent) = awaited
+        {
+            run.give_up(silent);
+            return;
+        }
+
+        if is_online {
             // The new epoch shuts out the writes under way: see the module's page. Its fence leads here again.
             if !self.has_raised_epoch {
                 self.has_raised_epoch = true;
@@ -150,6 +169,7 @@ impl Rejoin {
         }
 
         run.moved.possible_loss = is_short;
+        self.prunes_last = is_short;
         let plan = if is_short { from_all } else { from_sound };
         run.stream(plan);
     }

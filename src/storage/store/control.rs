@@ -197,6 +197,12 @@ impl Store {
         Ok(self.log_if(RecordBody::Recovering { lost }, |latest| latest.lost != lost)?)
     }
 
+    /// Returns `true` if the node is recovering from a power loss, and from nothing worse.
+    pub fn has_lost_only_unsynced(&self) -> bool {
+        // A failed log could not record anything worse.
+        self.failure().is_none() && self.control().latest.lost == LostData::Unsynced
+    }
+
     /// Returns the boot of the machine in which unsynced writes were last acknowledged, unless none of them can be lost.
     pub fn boot(&self) -> Option<u128> {
         self.control().latest.boot

@@ -154,7 +154,7 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "7fadcd482e2c169d",
-    "6fcc191a38f3c1dd",
+    "16c16255af7394bb",
     "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
     "ce6c2ef75535072d",
