@@ -163,8 +163,14 @@ impl Store {
 
     /// Fails if `version` is at or below the floor or the promise for `key`, whatever entry the store has.
     pub fn check_promise(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<()> {
-        let promised = self.shard_in(epoch, key)?.bound(key.token());
-        if version <= promised { Err(StoreRefusal::BelowFloor(promised)) } else { Ok(()) }
+        let shard = self.shard_in(epoch, key)?;
+        let promised = shard.bound(key.token());
+        if version > promised {
+            return Ok(());
+        }
+        // The put may start over just above the version in the refusal. The store's entry must not hide it then.
+        let held = shard.current(key).map_or(Version::ZERO, |slot| slot.version);
+        Err(StoreRefusal::BelowFloor(promised.max(held)))
     }
 
     /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.

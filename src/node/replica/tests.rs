@@ -184,6 +184,11 @@ fn unconfirmed_put_is_refused_below_promise() {
     assert!(is_stored(3, Origin::Client));
     assert!(!is_stored(3, Origin::Unconfirmed));
     assert!(is_stored(6, Origin::Unconfirmed));
+
+    // A put that started over just above the promise would be hidden (KV-10).
+    let (key, entry) = keyed_entry("apple", Some("green"), 4);
+    let refused = replica.put(Epoch(1), &key, &entry, Origin::Unconfirmed);
+    assert!(matches!(refused, Err(Refusal::BelowFloor { floor }) if floor == version_at(6)));
 }
 
 #[test]
