@@ -133,7 +133,8 @@ impl MergeWriter {
         if self.buffer.len() >= FLUSH_BYTES { self.flush() } else { Ok(()) }
     }
 
-    fn flush(&mut self) -> Result<(), StorageError> {
+    /// Writes the buffered records to the output.
+    pub fn flush(&mut self) -> Result<(), StorageError> {
         self.file.append(&self.buffer).map_err(|error| StorageError::writing(&self.output.name, &error))?;
         self.buffer.clear();
         Ok(())

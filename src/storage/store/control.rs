@@ -285,11 +285,10 @@ impl Store {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
-    /// Closes the open segment, and begins the next one with a record that changes nothing.
-    pub(super) fn begin_segment(&self) -> Result<(), StorageError> {
+    /// Appends a record that changes nothing. Like every record, it says how far the log was synced before it.
+    pub(super) fn log_noop(&self) -> Result<(), StorageError> {
         let mut control = self.control();
         let unchanged = RecordBody::Clock { time: control.latest.time };
-        self.log.close_segment();
         self.append(&mut control, self.epoch(), unchanged)
     }
 

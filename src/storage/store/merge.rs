@@ -4,8 +4,8 @@
 //! a bounded number in each step. It reads nothing else. Then the log puts the copy in the run's place. The records keep
 //! their order, so a replay gives the same state. A record is dropped only if a replay does not need it:
 //!
-//! - **A hidden entry**, which a later record has replaced or discarded. That record is synced before the run is removed.
-//!   Otherwise a power loss could take both the old entry and the new one.
+//! - **A hidden entry**, which a later record has replaced or discarded. That record is synced before the run is removed,
+//!   and a further record says so. Otherwise a power loss, or unnoticed damage, could take both entries.
 //! - **A droppable entry** (a tombstone or an expired value at or below its floor), but only if no older segment has a
 //!   hidden entry. That could be an older value of the same key, which the next replay would bring back.
 //! - **A discard of whole ranges**, but only if the run begins with the oldest segment: then all that it applies to is in
@@ -248,11 +248,18 @@ impl Store {
         }
     }
 
-    fn finish_merge(&self, Merge { writer, run, records, .. }: Merge) -> Result<(), StorageError> {
+    fn finish_merge(&self, Merge { mut writer, run, records, .. }: Merge) -> Result<(), StorageError> {
+        // First, so that a full disk fails only the merge. If it refused the records below, the log would stop.
+        writer.flush()?;
+
         // The next session resumes after the newest time in the log. It must not assign a dropped version again.
         let newest = records.newest_dropped.max(self.control().discarded_in(&run));
         self.log_time(newest)?;
         // The records that turned the rest into garbage may be only staged.
+        self.log.sync()?;
+        // Damage to those records must not pass for a torn tail. Recovery would cut them off without a word, and a key
+        // whose old entry is gone too would count as deleted.
+        self.log_noop()?;
         self.log.sync()?;
 
         let mut copied = records.copied.into_iter();

@@ -161,7 +161,8 @@ impl Store {
             self.absorb(epoch, &key, &Entry { value: None, version, expires: None })?;
         }
         if is_much {
-            self.begin_segment()?;
+            self.log.close_segment();
+            self.log_noop()?;
         }
         Ok(())
     }

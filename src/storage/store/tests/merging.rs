@@ -209,15 +209,15 @@ fn merge_drops_obsolete_control_records() {
     waste(&store, 1_000, 1_500);
     assert_eq!(controls(&store), [5, 3, 5, 0, 20]);
     assert_eq!(merge_all(&store), 1);
-    assert_eq!(controls(&store), [1, 1, 0, 0, 4]);
+    assert_eq!(controls(&store), [1, 1, 0, 0, 5], "the newest of each kind, and the merge's own clock record");
     for floor in 60..65 {
         store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
     }
     waste(&store, 1_000, 2_000);
     waste(&store, 1_000, 2_500);
-    assert_eq!(controls(&store), [1, 1, 0, 5, 4]);
+    assert_eq!(controls(&store), [1, 1, 0, 5, 5]);
     assert_eq!(merge_all(&store), 1);
-    assert_eq!(controls(&store), [1, 1, 0, 1, 4]);
+    assert_eq!(controls(&store), [1, 1, 0, 1, 5]);
     assert_eq!(store.ballot().unwrap().as_deref(), Some(b"ballot 5".as_slice()), "moved, and still found");
     assert_sound(&store);
     let (store, restored) = open(&disk.after_kill(), 4 * SEGMENT);
@@ -392,4 +392,32 @@ fn close_segment_starts_new_segment() {
     store.close_segment();
     live(&store, 4);
     assert_eq!(store.log.segments().len(), 2);
+}
+
+/// The merge has dropped the old value, so recovery must not cut the new one off as a torn tail.
+#[test]
+fn damage_after_merge_is_noticed() {
+    let disk = MemoryDisk::new();
+    let (store, _) = open(&disk, SEGMENT);
+    let find = |value: &[u8]| {
+        disk.dump().into_iter().find_map(|(name, bytes)| {
+            let offset = bytes.windows(value.len()).position(|window| window == value)?;
+            Some((name, bytes, offset))
+        })
+    };
+    let old = value(1, 900);
+    let new = value(2, 20);
+    commit(&store, put(&store, 0, &Entry { value: Some(old.clone()), ..entry(1) }));
+    fill(&store, 1_000);
+    fill(&store, 2_000);
+    commit(&store, put(&store, 0, &Entry { value: Some(new.clone()), ..entry(2) }));
+    merge_all(&store);
+    drop(store);
+    assert!(find(&old).is_none(), "no merge has dropped the old value");
+
+    let (name, mut bytes, offset) = find(&new).unwrap();
+    bytes[offset] ^= 1;
+    disk.plant(&name, &bytes);
+    let opened = open_on(Arc::new(disk.clone()), options(SEGMENT)).map(|(_, recovered)| recovered.log);
+    assert!(matches!(opened, Err(StorageError::Damaged { .. })), "{opened:?}");
 }
