@@ -35,7 +35,7 @@ pub enum Request {
     /// fit into a page.
     Entries { epoch: Epoch, keys: Vec<Key> },
     /// From the leader to a replica that missed deletes: drop each key's value if it is at or below the given floor.
-    /// The floors come from a replica that is not recovering.
+    /// The floors come from a replica that has lost no synced records.
     Drop { epoch: Epoch, deleted: Vec<(Key, Version)> },
     /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first page of a range
     /// carries the donor's `floors` and promises; the receiver makes the same promises before it merges.
@@ -65,6 +65,9 @@ pub enum Request {
     /// From the leader to every owner that answers, when a repair cannot raise floors: replace the values that have
     /// expired `by` this time with tombstones of the same version. An owner that misses this gets the next one.
     Expire { epoch: Epoch, by: Time },
+    /// From the leader to a donor that is recovering, and so sends no pages of values: return the floors and promises
+    /// of `ranges`. A donor that has lost synced records returns its floors as mere promises.
+    Floors { epoch: Epoch, ranges: Arc<[TokenRange]> },
 }
 
 impl Request {
@@ -85,6 +88,7 @@ impl Request {
             | Request::Promise { epoch, .. }
             | Request::RaiseFloor { epoch, .. }
             | Request::Expire { epoch, .. }
+            | Request::Floors { epoch, .. }
             | Request::Restored { epoch }
             | Request::Discard { epoch, .. } => *epoch,
         }
@@ -121,7 +125,7 @@ pub enum Reply {
     /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
     Fenced { epoch: Epoch, condition: DataHealth },
     /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more` follow. A first page
-    /// carries the `floors` of its ranges: no replica may get a range without its floor.
+    /// carries the `floors` of its ranges: no replica may get a range without its floor. To `Floors`: only those.
     Page { entries: Vec<(Key, Entry)>, more: bool, floors: Vec<RangeFloor> },
     /// To `Page` without values: versions in (token, key) order, and whether `more` follow.
     Versions { versions: Vec<(Key, Version)>, more: bool },
@@ -140,7 +144,7 @@ pub enum Reply {
     },
     /// To `Confirm`: the `keys` that the replica lacks or has in an older version, in the order of the request.
     /// `deleted` has the keys that it lacks because their tombstones were collected, each with the floor that proves
-    /// it. A recovering replica leaves `deleted` empty.
+    /// it. A replica that has lost synced records leaves `deleted` empty.
     Missing { keys: Vec<Key>, deleted: Vec<(Key, Version)> },
     /// To `Drop`: the number of values that the replica still had.
     Dropped { dropped: u64 },

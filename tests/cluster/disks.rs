@@ -343,11 +343,7 @@ fn restore_after_power_loss_drops_deleted_values() {
     cluster.cut_power("node2").unwrap();
     drop(cluster);
 
-    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node1/")).unwrap();
-    let tombstone = bytes.windows(5).rposition(|window| window == b"apple").unwrap();
-    bytes[tombstone] ^= 1;
-    disk.plant(&name, &bytes);
-
+    flip_bit_in(&disk, "node1/", b"apple");
     let mut cluster = open();
     cluster.remove_node("node2", false).unwrap();
     assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None);
@@ -376,4 +372,70 @@ fn wiped_node_gets_floors_despite_power_losses() {
     }
     cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
     assert!(cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version > deleted);
+}
+
+/// node1 is restored first, from a replica that is recovering too. It has to take the promises of that replica, or it
+/// would acknowledge a put that the next repair drops.
+#[test]
+fn restore_without_sound_replica_keeps_promises() {
+    for is_damaged in [false, true] {
+        let config = ClusterConfig { nodes: 2, recover_prefix: true, ..small(1) };
+        let disk = MemoryDisk::new();
+        let open = || Cluster::open(config.clone(), Backing::Disk(Arc::new(disk.clone()))).unwrap().0;
+        let mut cluster = open();
+        cluster.advance(Time(10_000_000));
+        let deleted = cluster.delete(b"apple", &PLAIN).unwrap().version;
+        cluster.advance(Time::SECOND);
+        cluster.repair().unwrap();
+        for key in ["pear", "plum"] {
+            cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
+            cluster.advance(Time::SECOND);
+        }
+        cluster.cut_power("node2").unwrap();
+        drop(cluster);
+
+        flip_bit_in(&disk, "node1/", b"apple");
+        if is_damaged {
+            flip_bit_in(&disk, "node2/", b"pear");
+        }
+        let mut cluster = open();
+        cluster.advance(Time(3_000_000));
+        cluster.kill("node2").unwrap();
+        cluster.skew("node1", 1_000_000 - cluster.now().0 as i64).unwrap();
+        let written = cluster.put(b"apple", b"ripe", &at(Level::One)).unwrap().version;
+        assert!(written > deleted, "node2 is damaged: {is_damaged}");
+    }
+}
+
+/// Damages the last record that contains `text`, in the first file of a `directory`.
+fn flip_bit_in(disk: &MemoryDisk, directory: &str, text: &[u8]) {
+    let (name, mut bytes) = disk.dump().into_iter().find(|(name, _)| name.starts_with(directory)).unwrap();
+    let offset = bytes.windows(text.len()).rposition(|window| window == text).unwrap();
+    bytes[offset] ^= 1;
+    disk.plant(&name, &bytes);
+}
+
+/// The backup of the founder says that it is the only node and the only voter.
+#[test]
+fn backup_from_before_ring_change_is_rebuilt() {
+    for seed in 0..20 {
+        let config = ClusterConfig { nodes: 1, ..small(seed) };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.put(b"apple", b"old", &PLAIN).unwrap();
+        cluster.advance(Time::SECOND);
+        cluster.back_up("node1").unwrap();
+        for node in ["node2", "node3"] {
+            cluster.add_node(node, 1.0).unwrap();
+        }
+        cluster.put(b"apple", b"new", &PLAIN).unwrap();
+        cluster.advance(Time::SECOND);
+
+        cluster.damage_disk("node1", DiskCorruption::Backup).unwrap();
+        cluster.restart("node1").unwrap();
+        cluster.advance(Time(10_000_000));
+        cluster.kill("node2").unwrap();
+        let via_founder = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
+        assert_eq!(cluster.get(b"apple", &via_founder).unwrap().value.as_deref(), Some(&b"new"[..]), "seed {seed}");
+        assert_sound(&mut cluster);
+    }
 }

@@ -73,7 +73,7 @@ fn request_digest(request: &Request) -> Digest {
         Request::Confirm { epoch, versions } => Digest(epoch.0).versions(versions),
         Request::Expire { epoch, by } => Digest(epoch.0 ^ by.0),
         Request::Drop { epoch, deleted } => Digest(epoch.0).versions(deleted),
-        Request::Discard { epoch, ranges } => Digest(epoch.0).ranges(ranges),
+        Request::Discard { epoch, ranges } | Request::Floors { epoch, ranges } => Digest(epoch.0).ranges(ranges),
     }
 }
 

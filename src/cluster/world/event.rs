@@ -110,6 +110,7 @@ fn request_name(request: &Request) -> &'static str {
         Request::Fence { .. } => "fence",
         Request::Page { .. } => "page",
         Request::Entries { .. } => "entries",
+        Request::Floors { .. } => "floors",
         Request::Drop { .. } => "drop deleted",
         Request::Absorb { .. } => "absorb",
         Request::Confirm { .. } => "confirm",

@@ -87,6 +87,7 @@ fn stale_epoch_requests_are_refused() {
         Request::Version { epoch, key: key.clone() },
         Request::Page { epoch, ranges: ranges(), after: None, values: true },
         Request::Entries { epoch, keys: Vec::new() },
+        Request::Floors { epoch, ranges: ranges() },
         Request::Drop { epoch, deleted: Vec::new() },
         Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key.clone(), entry)] },
         Request::Confirm { epoch, versions: vec![(key, version)] },
@@ -204,4 +205,23 @@ fn only_new_owner_drops_entries_below_donor_floor() {
         assert_eq!(replica.store.peek(&key).unwrap().is_some(), is_kept, "{stage:?}");
         assert!(replica.store.check_promise(Epoch(1), &key, version_at(5)).is_err());
     }
+}
+
+/// After damage, a key that is missing below the floor may never have been deleted.
+#[test]
+fn damaged_replica_offers_floors_as_promises() {
+    let replica = owner();
+    let ranges: Arc<[TokenRange]> = Arc::from([TokenRange::single(Key::new("apple").unwrap().token())]);
+    let version = keyed_entry("apple", None, 5).1.version;
+    replica.store().raise_floor(Epoch(1), &ranges, version).unwrap();
+    let offered = || {
+        let request = Request::Floors { epoch: Epoch(1), ranges: Arc::clone(&ranges) };
+        let Reply::Page { floors, .. } = replica.stage(Time(1), &request).unwrap().reply else { panic!("no page") };
+        Vec::from_iter(floors.iter().map(|piece| (piece.floor, piece.promised)))
+    };
+
+    replica.mark_recovering().unwrap();
+    assert_eq!(offered(), [(version, version)], "a power loss takes nothing below a floor");
+    replica.mark_rolled_back().unwrap();
+    assert_eq!(offered(), [(Version::ZERO, version)]);
 }

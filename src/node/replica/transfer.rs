@@ -25,6 +25,7 @@ impl Replica {
             }
             Request::Page { ranges, after, values, .. } => return self.page(ranges, after.as_ref(), *values),
             Request::Entries { keys, .. } => return self.entries(keys),
+            Request::Floors { ranges, .. } => return Ok(self.floors(ranges)),
             Request::Drop { deleted, .. } => {
                 let mut dropped = 0;
                 for (key, floor) in deleted {
@@ -84,6 +85,22 @@ impl Replica {
         Ok(Staged::after(None, Reply::Page { entries, more, floors: Vec::new() }))
     }
 
+    fn floors(&self, ranges: &[TokenRange]) -> Staged {
+        let mut floors = self.store.floors(ranges);
+        if !self.has_true_floors() {
+            // The promise is at least as high as the floor. It refuses old writes, but declares no key deleted.
+            for piece in &mut floors {
+                piece.floor = Version::ZERO;
+            }
+        }
+        Staged::after(None, Reply::Page { entries: Vec::new(), more: false, floors })
+    }
+
+    /// Returns true if the replica has every entry that its floors cover. Those were synced, so a power loss takes none.
+    fn has_true_floors(&self) -> bool {
+        !self.is_recovering() || self.store.has_lost_only_unsynced()
+    }
+
     pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
         if self.topology.load().stage().is_some() {
             self.store.inherit(epoch, floors)?;
@@ -136,7 +153,7 @@ impl Replica {
     }
 
     pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
-        let has_true_floors = !self.is_recovering() || self.store.has_lost_only_unsynced();
+        let has_true_floors = self.has_true_floors();
         let mut keys = Vec::new();
         let mut deleted = Vec::new();
         let mut last_position = None;

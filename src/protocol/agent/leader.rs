@@ -145,16 +145,14 @@ impl Agent {
         // A leader that has left the ring is about to end. A member that it restored would be left without any voter,
         // while one that still lacks its vote gets it back when it is started alone.
         let stays = record.members.iter().any(|member| member.id == self.me);
-        let mut restorable: Vec<NodeId> =
-            members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty()).collect();
-        // A node that has lost synced records needs the floors of a sound replica, so the others are restored first.
-        restorable.sort_by_key(|&node| self.has_lost_vote(node));
+        let restorable =
+            members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
 
         let is_backing_off = |task: &LeaderTask| {
             self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
         };
         // Voters come last, because a restore gives a voter its vote back.
-        let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.into_iter().map(LeaderTask::Restore));
+        let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.map(LeaderTask::Restore));
         tasks.chain(voters).find(|task| !is_backing_off(task))
     }
 

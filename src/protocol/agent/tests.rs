@@ -167,7 +167,9 @@ fn founded(nodes: u32) -> Topology {
 fn empty_replica(request: Request) -> Reply {
     match request {
         Request::Fence { topology } => Reply::Fenced { epoch: topology.epoch(), condition: DataHealth::default() },
-        Request::Page { values: true, .. } => Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() },
+        Request::Page { values: true, .. } | Request::Floors { .. } => {
+            Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() }
+        }
         Request::Page { .. } => Reply::Versions { versions: Vec::new(), more: false },
         Request::Digest { groups, .. } => {
             Reply::Digests { digests: vec![RangeDigest::default(); groups.len()], now: Time(1) }

@@ -126,7 +126,8 @@ impl Rejoin {
     }
 
     /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, the other
-    /// replicas push what they still have. They cannot send pages of values while they are recovering.
+    /// replicas send what they still have too, with their floors. Without those the node could acknowledge a put that the
+    /// next repair drops, or take a deleted value from a late hint.
     fn start_restoring(&mut self, run: &mut ChangeRun) {
         let node = self.node;
         let is_sound =
@@ -142,9 +143,8 @@ impl Rejoin {
             is_short |= donors.len() < needed;
             from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
             from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
-            // Only a merge brings the floors and promises.
             from_all.add(StreamKind::Merge, donors.as_slice(), &[node], range);
-            from_all.add(StreamKind::Push, owners.without(&donors).as_slice(), &[node], range);
+            from_all.add(StreamKind::Salvage, owners.without(&donors).as_slice(), &[node], range);
         }
 
         // A silent replica may hold an acknowledged write that the others lack. If the node has lost synced records, its

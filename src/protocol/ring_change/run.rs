@@ -116,8 +116,8 @@ impl ChangeRun {
         {
             let index = self.started;
             self.started += 1;
-            let first_page = self.streams[index].next_page();
-            self.continue_stream(index, first_page);
+            let first_request = self.streams[index].start();
+            self.continue_stream(index, first_request);
         }
 
         while let Some(id) = self.due.pop_first() {
@@ -311,7 +311,7 @@ impl ChangeRun {
             sent.to != node && !ends_stream
         });
 
-        // A cancelled stream has no first page, so it counts as finished when its turn comes.
+        // A cancelled stream has no first request, so it counts as finished when its turn comes.
         for stream in &mut self.streams[self.started..] {
             if stream.involves(node) {
                 stream.cancel();

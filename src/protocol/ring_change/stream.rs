@@ -22,6 +22,8 @@ pub enum StreamKind {
     Merge,
     /// Sends only the entries that the receiver does not confirm, and counts only new keys.
     Push,
+    /// Sends like `Push`, after the donor's floors. It stands in for `Merge` if the donor is recovering.
+    Salvage,
     /// Sends like `Push`, and counts every entry that the receiver lacked, tombstones included.
     Repair,
     /// Sends nothing. The receiver drops the values that the donor knows to be deleted, and has no tombstone for.
@@ -66,7 +68,7 @@ impl StreamPlan {
 pub struct Stream {
     pub donor: NodeId,
     pub receiver: NodeId,
-    /// The donor's floors, from the first page of values.
+    /// The donor's floors, from its first answer.
     pub floors: Vec<RangeFloor>,
     kind: StreamKind,
     epoch: Epoch,
@@ -79,8 +81,16 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// Returns the first request, or `None` if the stream was cancelled.
+    pub fn start(&self) -> Option<(NodeId, Request)> {
+        if self.kind == StreamKind::Salvage && self.more {
+            return Some((self.donor, Request::Floors { epoch: self.epoch, ranges: Arc::clone(&self.ranges) }));
+        }
+        self.next_page()
+    }
+
     /// Returns the request for the next page, or `None` after the last.
-    pub fn next_page(&self) -> Option<(NodeId, Request)> {
+    fn next_page(&self) -> Option<(NodeId, Request)> {
         if !self.more {
             return None;
         }
@@ -116,6 +126,10 @@ impl Stream {
                 }
                 self.absorb(floors, entries)
             }
+            (Request::Floors { .. }, Reply::Page { floors, .. }) => {
+                self.floors.clone_from(&floors);
+                self.absorb(floors, Vec::new())
+            }
             (Request::Page { .. }, Reply::Versions { versions, more }) => {
                 self.turn_page(versions.last().map(|(key, _)| key), more);
                 (!versions.is_empty()).then_some((confirmer, Request::Confirm { epoch, versions }))
@@ -146,7 +160,9 @@ impl Stream {
             (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
                 let counted = match self.kind {
                     StreamKind::Copy => PairStats { keys: arrived, bytes },
-                    StreamKind::Merge | StreamKind::Push => PairStats { keys: fresh, bytes: fresh_bytes },
+                    StreamKind::Merge | StreamKind::Push | StreamKind::Salvage => {
+                        PairStats { keys: fresh, bytes: fresh_bytes }
+                    }
                     StreamKind::Repair | StreamKind::Prune => PairStats { keys: applied, bytes },
                 };
                 if counted != PairStats::default() {

@@ -40,6 +40,7 @@ impl FakeReplica {
             Request::Entries { keys, .. } => {
                 page(keys.iter().map(|key| (key.clone(), self.entries[key].clone())).collect())
             }
+            Request::Floors { .. } => page(Vec::new()),
             Request::Absorb { entries, .. } => self.absorb(entries),
             Request::Digest { groups, .. } => {
                 Reply::Digests { digests: groups.iter().map(|ranges| self.digest(ranges)).collect(), now: CLOCK }
@@ -108,7 +109,7 @@ fn empty_page_ends_stream() {
     let mut plan = StreamPlan::default();
     plan.add(StreamKind::Push, &[NodeId(1)], &[NodeId(2)], TokenRange::ALL);
     let mut stream = plan.into_streams(Epoch(1)).next().unwrap();
-    let (_, request) = stream.next_page().unwrap();
+    let (_, request) = stream.start().unwrap();
     let empty = Reply::Versions { versions: Vec::new(), more: true };
     assert!(stream.on_reply(&request, empty, &mut TransferStats::default()).is_none());
 }

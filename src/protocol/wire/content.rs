@@ -75,6 +75,7 @@ impl FrameContent for PeerList {
 fn is_valid_request(request: &Request) -> bool {
     match request {
         Request::Page { ranges, .. }
+        | Request::Floors { ranges, .. }
         | Request::Promise { ranges, .. }
         | Request::RaiseFloor { ranges, .. }
         | Request::Discard { ranges, .. } => are_valid_ranges(ranges),

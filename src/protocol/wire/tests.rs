@@ -92,8 +92,8 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565704010900000001010000ac02030202b8e58793028c17e5");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"52753d0d5b89778f");
+    insta::assert_snapshot!(shown.concat(), @"4b565705010900000001010000ac02030202df3b645405f4ec13");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"cbf1b5c53d39a7bf");
 }
 
 #[test]

@@ -154,15 +154,15 @@ fn seed_hashes_are_pinned() {
 
 const PINNED: [&str; 10] = [
     "7fadcd482e2c169d",
-    "16c16255af7394bb",
+    "c066b47393eb0861",
     "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
     "ce6c2ef75535072d",
     "80458fd27480a808",
-    "eec2d18694134a6a",
-    "a68d097a6fac7e7a",
+    "8f7a24d16c9b1d48",
+    "676b8fe94eeff5b9",
     "6a14068b10731606",
-    "1290922f30ec3b6f",
+    "8accfd0253c1d5d4",
 ];
 
 #[test]

@@ -249,6 +249,7 @@ fn describe_request(request: &Request) -> String {
         Request::Confirm { versions, .. } => format!("confirm {}", words(versions.iter().map(describe_version))),
         Request::Entries { keys, .. } => format!("fetch {}", words(keys.iter().map(name))),
         Request::Absorb { entries, .. } => format!("absorb {}", describe_entries(entries)),
+        Request::Floors { .. } => "floors".to_owned(),
         Request::Sync { .. } => "sync".to_owned(),
         Request::Digest { .. } => "digest".to_owned(),
         Request::Promise { version, .. } => format!("promise to refuse writes up to @{}, and sync", version.time.0),

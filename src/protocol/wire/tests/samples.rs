@@ -118,6 +118,7 @@ fn requests() -> Vec<Request> {
         Request::Restored { epoch },
         Request::Discard { epoch, ranges: ranges() },
         Request::Expire { epoch, by: version.time },
+        Request::Floors { epoch, ranges: ranges() },
     ]
 }
 
