@@ -8,11 +8,6 @@ pub mod campaign {
 }
 
 #[cfg(feature = "cli")]
-pub mod checkers {
-    pub use crate::cluster::check::rules::*;
-}
-
-#[cfg(feature = "cli")]
 pub mod cli {
     pub use crate::cli::*;
 }
@@ -29,6 +24,11 @@ pub mod demo {
 
 pub mod embedded {
     pub use crate::embedded::*;
+}
+
+#[cfg(feature = "cli")]
+pub mod history {
+    pub use crate::history::*;
 }
 
 pub mod node {

@@ -30,6 +30,7 @@
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
 //! cluster, embedded, remote    the backends: simulated, library, live nodes
+//! history                      what clients saw, and the verdict on it
 //! api                          requests, reports, errors, the traits of a backend
 //! node                         one node: replica, coordinator, group commit
 //! protocol, storage            state machines and messages; log, table and cache
@@ -94,6 +95,9 @@ mod cli;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod command;
 mod embedded;
+#[cfg(feature = "cli")]
+#[allow(missing_docs, reason = "only `internals` exports it")]
+mod history;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod node;
 #[cfg(feature = "cli")]

@@ -18,6 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["page"],
     &["command"],
     &["cluster", "embedded", "remote"],
+    &["history"],
     &["api"],
     &["node"],
     &["protocol", "storage"],
@@ -35,7 +36,7 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
 const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/"];
-const CLOCKLESS: &[&str] = &["page", "command", "cluster", "api", "node", "protocol", "storage", "ring"];
+const CLOCKLESS: &[&str] = &["page", "command", "cluster", "history", "api", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 
 /// The most crates that a program with the store builds, kvsim included.

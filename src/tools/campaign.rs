@@ -3,7 +3,7 @@
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose watcher checks every event. Then the faults end, and the cluster has to
 //! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
-//! also checked for [linearizability](crate::cluster::check::rules::history).
+//! also checked for [linearizability](crate::history::zones).
 //!
 //! A seed that fails is [shrunk](shrink), and reported with the command that replays it on any machine.
 //!

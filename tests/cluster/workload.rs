@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvsim::api::{Error, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::checkers::history::{self, HistoryAction, HistoryEntry};
+use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
 use kvsim::internals::types::Level;
 use kvsim::internals::types::rng::Rng;
 
@@ -103,7 +103,7 @@ impl Workload {
     /// What the history of the quorum keys says, and the surprises.
     pub(crate) fn judge(&self) {
         assert_eq!(self.surprises, Vec::<String>::new());
-        let violations: Vec<String> = history::check(&self.history).iter().map(ToString::to_string).collect();
+        let violations: Vec<String> = zones::check(&self.history).iter().map(ToString::to_string).collect();
         assert_eq!(violations, Vec::<String>::new());
     }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::checkers::history::{self, HistoryAction, HistoryEntry};
+use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
 use kvsim::internals::types::rng::Rng;
 
 const THREADS: u64 = 16;
@@ -249,7 +249,7 @@ impl Scenario {
             let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
             history.seen.push(observe(ticks, key, read));
         }
-        let violations = history::check(&history.seen);
+        let violations = zones::check(&history.seen);
         assert!(violations.is_empty(), "{violations:#?}");
         println!("{} observations are linearizable", history.seen.len());
         for (name, value) in &history.own {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::internals::checkers::history::{self, Anomaly, HistoryAction, HistoryEntry};
+use kvsim::internals::history::zones::{self, Anomaly, HistoryAction, HistoryEntry};
 use kvsim::internals::types::rng::{Rng, RngStreams};
 
 use super::load::Over;
@@ -62,7 +62,7 @@ fn history_is_linearizable_under_random_faults() {
     let answered = calls.iter().filter(|call| call.ending == Ending::Answered).count();
     println!("{} operations, {answered} of them answered; {:?}", calls.len(), faults.counts);
     let observations: Vec<_> = calls.iter().filter_map(Call::observation).collect();
-    let violations = history::check(&observations);
+    let violations = zones::check(&observations);
     for violation in &violations {
         println!("\n{violation}");
         let mut on_key: Vec<&Call> = calls.iter().filter(|call| call.key == key_of(violation)).collect();

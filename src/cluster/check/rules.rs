@@ -4,7 +4,6 @@
 //! a [`Finding`] for each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
 
 pub mod election;
-pub mod history;
 pub mod membership;
 pub mod moves;
 pub mod values;

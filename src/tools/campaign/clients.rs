@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{PlanOp, PlanRequest, value_of};
 use crate::api::{Error, OpReport, ReadReport, RequestOptions};
-use crate::cluster::check::rules::history::{self, HistoryAction, HistoryEntry};
 use crate::cluster::{Cluster, OperationId};
+use crate::history::zones::{self, HistoryAction, HistoryEntry};
 use crate::types::{Time, Value};
 
 /// The requests of a plan that were started so far.
@@ -93,7 +93,7 @@ impl PlanClients {
                 all.push(HistoryEntry { key: request.key.clone(), start: start.0, finish: None, action });
             }
         }
-        if history::check(&all).is_empty() {
+        if zones::check(&all).is_empty() {
             return None;
         }
 
@@ -102,7 +102,7 @@ impl PlanClients {
         let anomaly_by = |time: u64| {
             let earlier =
                 all.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
-            history::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
+            zones::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
         };
         let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
         let first_wrong = times.partition_point(|time| anomaly_by(*time).is_none());

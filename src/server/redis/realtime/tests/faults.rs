@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::world::*;
-use crate::cluster::check::rules::history::{self, HistoryAction, HistoryEntry};
+use crate::history::zones::{self, HistoryAction, HistoryEntry};
 use crate::server::redis::resp::Resp;
 use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
@@ -83,7 +83,7 @@ fn keys_stay_linearizable_under_faults() {
         world.line(5_000, "heal");
         world.pass(Time(3 * Time::SECOND.0));
         history.note(&mut world);
-        let violations = history::check(&history.observations());
+        let violations = zones::check(&history.observations());
         assert!(violations.is_empty(), "seed {seed}: {violations:?}");
         acknowledged += history.acknowledged;
     }

@@ -1,0 +1,3 @@
+//! Checks what clients saw, whatever store they used.
+
+pub mod zones;
