@@ -183,6 +183,12 @@ enum CliCommand {
     Benchmark(benchmark::Flags),
     /// Run clusters under random faults, one per seed, and check every invariant
     Simulate(campaign::CampaignFlags),
+    /// Check whether a recorded history of reads and writes is linearizable
+    #[command(after_help = CHECK_HELP)]
+    Check {
+        /// The history, in Jepsen's EDN or in JSON Lines
+        file: PathBuf,
+    },
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
     Node(node::NodeFlags),
     /// Serve a cluster over the Redis protocol on localhost. In memory, unless --data-dir is given
@@ -266,11 +272,17 @@ fn subcommand_name(name: &str) -> Result<String, String> {
     if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
 
+/// The end of `kvsim check --help`.
+const CHECK_HELP: &str = "\
+Exit codes: 0 linearizable, 1 not linearizable, 2 no valid history, 3 undecided.
+At the prompt, check takes no file: it checks the simulated cluster.
+More: kvsim guide histories";
+
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
   KVSIM_DATA_DIR  The prompt's data directory, if --data-dir is not given
   NO_COLOR        Disables colour, if set and not empty
 
-Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments.
-At the prompt, help lists the commands.";
+Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,
+3 kvsim check could not decide. At the prompt, help lists the commands.";

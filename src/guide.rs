@@ -31,6 +31,7 @@ pages! {
     nodes: "real processes, HTTP, the prompt on live nodes",
     redis: "a cluster behind the Redis protocol",
     testing: "campaigns, invariants, planted bugs, guarantees",
+    histories: "checking what the clients of any store saw",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",
     library: "the embedded key-value store",

@@ -1,3 +1,91 @@
-//! Checks what clients saw, whatever store they used.
+//! Histories: the record of what clients saw, whatever store they used, and the verdict on it.
+//!
+//! A history is a list of [`Operation`]s. Each key is a register that has no value at first. A key is *linearizable* if
+//! its operations can be put in one order, so that each takes effect between its start and its end, and each read
+//! returns the value of the write before it (Herlihy and Wing, 1990).
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `file` | reads a history in Jepsen's EDN or in JSON Lines |
+//! | `verdict` | judges it key by key, with the modules below |
+//! | `anomalies` | finds stale reads, lost writes and outages |
+//! | `proof` | reduces a key that is not linearizable to a few operations |
+//! | `search` | decides whether a key is linearizable, within a budget |
+//! | `zones` | decides that quickly, if each write has its own value |
+//! | `register` | the form of a key's operations that these checks work on |
+//!
+//! Caveat: a verdict is about the history alone. A store that passes may still break its promise in another run.
+//!
+//! Tests: the `tests.rs` beside the files compare with a search of all orders. `tests/cli/check.rs` runs `kvsim check`,
+//! also on histories that Jepsen recorded.
 
+mod anomalies;
+mod file;
+mod proof;
+mod register;
+mod search;
+#[cfg(test)]
+mod testing;
+mod verdict;
 pub mod zones;
+
+pub use anomalies::{Anomalies, Outage};
+pub use file::{MalformedHistory, read};
+pub use verdict::{Verdict, Violation, judge};
+
+use crate::types::{Time, Value};
+
+/// One request of a client, and its outcome.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Operation {
+    /// The number of the client.
+    pub client: u64,
+    /// The key; `None` in a history of a single register.
+    pub key: Option<Value>,
+    pub action: Action,
+    pub outcome: Outcome,
+    /// The moment of the request.
+    pub start: Moment,
+    /// The moment of the answer, or at which the client gave up. Without either, the end of the history.
+    pub end: Moment,
+    /// The line of the request in the history's file, from 1.
+    pub line: usize,
+}
+
+/// The action of an [`Operation`]. A value of `None` means that the key has no value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// A read, with the value that it returned if it is done.
+    Read(Option<Value>),
+    /// A write, or without a value a delete.
+    Write(Option<Value>),
+    /// Writes `new` if the key has the value `expected`.
+    CompareAndSet { expected: Option<Value>, new: Option<Value> },
+}
+
+/// The way in which an [`Operation`] ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// It took effect before its end.
+    Done,
+    /// It had no effect, and never will.
+    Failed,
+    /// It may take effect at any time after its start, even after its end, or never.
+    Indeterminate,
+}
+
+/// A point in a history.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Moment {
+    /// Its place in the order of all moments, at least 1. Operations that touch in one tick are concurrent.
+    pub tick: u64,
+    /// The time, if the history has times.
+    pub time: Option<Time>,
+}
+
+impl Moment {
+    /// Returns the time that has passed since an `earlier` moment, if the history has times.
+    fn since(self, earlier: Moment) -> Option<Time> {
+        Some(self.time?.since(earlier.time?))
+    }
+}

@@ -17,6 +17,7 @@
 //! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
 mod benchmark;
+mod check;
 mod complete;
 pub mod demo;
 mod editor;
@@ -37,6 +38,7 @@ mod undo;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
+pub use self::check::check_history;
 use self::interrupt::CtrlC;
 pub use self::output::{OutputFormat, Printer, stdout_style};
 pub use self::query::run_query;
@@ -111,6 +113,8 @@ pub enum SessionStatus {
     Failed = 1,
     /// An argument of the program is wrong.
     WrongArguments = 2,
+    /// `kvsim check` could not decide whether the history is linearizable.
+    Undecided = 3,
     /// Ctrl-C stopped it: 128 plus the number of SIGINT.
     Interrupted = 130,
 }

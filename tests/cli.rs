@@ -5,6 +5,7 @@
 
 mod benchmark;
 mod calculators;
+mod check;
 mod demo;
 mod directory;
 mod error_hints;

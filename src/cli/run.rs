@@ -53,6 +53,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
                 simulate(&config)?
             }
         }
+        CliCommand::Check { file } => shell::check_history(&file, format)?,
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Serve(flags) => redis::run(&shared.serve(flags), &mut print_line).map(done)?,
         CliCommand::Client(flags) => {

@@ -214,6 +214,8 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         "benchmark" => among("nodes replicas vnodes sync consistency seed format"),
         // The seeds choose everything else.
         "simulate" => among("seed nodes format save"),
+        // It runs no cluster.
+        "check" => among("format"),
         // It is one node, with the machine's clock and network.
         "node" => !among("nodes seed latency format bail trust save"),
         // The nodes have their own settings.

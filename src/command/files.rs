@@ -82,11 +82,17 @@ impl FileAccess {
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
 pub fn read_text(path: &Path) -> io::Result<String> {
+    read_text_within(path, MAX_TEXT_MIB)
+}
+
+/// Reads a whole file as text. Fails if it is larger than `max_mib` MiB.
+pub fn read_text_within(path: &Path, max_mib: u64) -> io::Result<String> {
+    let max_bytes = max_mib << 20;
     let mut bytes = Vec::new();
     // One byte more than the limit tells a file that is too large from one that just fits.
-    File::open(path)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_TEXT_BYTES {
-        return Err(io::Error::other("is larger than 16 MiB"));
+    File::open(path)?.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(io::Error::other(format!("is larger than {max_mib} MiB")));
     }
     String::from_utf8(bytes).map_err(|_| io::Error::other("is not UTF-8"))
 }
@@ -171,6 +177,6 @@ fn has_hidden_flag(_: &Path) -> bool {
 /// The hint for a file that a script may not use.
 pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
-const MAX_TEXT_BYTES: u64 = 16 << 20;
+const MAX_TEXT_MIB: u64 = 16;
 /// The longest path that Linux takes. It bounds the work of [`resolve`].
 const MAX_PATH_BYTES: usize = 4_096;

@@ -14,6 +14,7 @@ mod ring_change;
 mod show;
 pub mod text;
 mod tips;
+mod verdict;
 mod writer;
 
 pub use axis::{PlotLayout, bar_scale};

@@ -7,6 +7,7 @@ use crate::api::{
     PowerLossReport, ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport,
     StatsReport, StatusReport, WriteReport,
 };
+use crate::history::Verdict;
 use crate::types::{Key, Levels, Time};
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
@@ -103,6 +104,8 @@ pub enum Response {
     Consistency { levels: Levels, set: bool, notes: Vec<String> },
     /// `check`. With `lists` every invariant is listed.
     Checked { report: CheckReport, lists: bool },
+    /// `kvsim check FILE`
+    Judged(Box<Verdict>),
     /// `timing`
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
@@ -163,6 +166,7 @@ impl Response {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
+            Response::Judged(verdict) => verdict.is_linearizable() == Some(true),
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::Findings(findings) => !findings.has_failed,
             Response::Marked { solved, exercises, .. } => solved == exercises,
@@ -200,6 +204,8 @@ pub enum Milestone {
     Loaded(LoadProgress),
     /// A `fill` has written the first number of keys out of the second.
     Filled(u64, u64),
+    /// `kvsim check` has read, or judged, the first number of lines or operations out of the second.
+    Checked(u64, u64),
     /// An `advance` or a `goto` has played the first duration out of the second.
     Advanced(Time, Time),
 }

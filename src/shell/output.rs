@@ -122,7 +122,7 @@ impl Printer {
     pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
         let (done, total, text) = match milestone {
             Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [bytes(read), bytes(all)]),
-            Milestone::Filled(written, all) => (written, all, [grouped(written), grouped(all)]),
+            Milestone::Filled(done, all) | Milestone::Checked(done, all) => (done, all, [grouped(done), grouped(all)]),
             Milestone::Advanced(played, all) => (played.0, all.0, [clock(played), clock(all)]),
         };
 

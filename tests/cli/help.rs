@@ -176,7 +176,7 @@ fn man_pages_cover_program_and_subcommands() {
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
     assert!(text(&unknown.stderr).contains(
-        "expected one of run, demo, lesson, ui, benchmark, simulate, node, serve, client, completions, guide, man"
+        "expected one of run, demo, lesson, ui, benchmark, simulate, check, node, serve, client, completions, guide, man"
     ));
 }
 

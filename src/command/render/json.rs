@@ -19,6 +19,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, Response};
+use crate::history::{Action, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels};
 
@@ -141,6 +142,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
         }
         Response::Checked { report, .. } => check(report),
+        Response::Judged(judged) => verdict(judged),
         Response::Timing { on } => json!({ "on": on }),
         Response::History(lines) => json!({ "lines": list(lines, |(_, line)| json!(line)) }),
         Response::Findings(findings) => findings::json(findings),
@@ -177,6 +179,42 @@ fn get(report: &ReadReport, base: TimeBase) -> Value {
 
 fn value_or_null(value: Option<&[u8]>) -> Value {
     value.map_or_else(|| json!({ "value": null }), |value| bytes("value", value))
+}
+
+/// Describes the verdict on a history. Its keys and values come from a text, so they are UTF-8.
+fn verdict(verdict: &Verdict) -> Value {
+    let outage = |outage: Option<Outage>| outage.map(|it| json!({ "from_us": it.from, "length_us": it.length }));
+    let violation = |Violation { key, operations }: &Violation| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
+    let anomalies = verdict.anomalies;
+    json!({
+        "linearizable": verdict.is_linearizable(),
+        "done": verdict.done, "failed": verdict.failed, "indeterminate": verdict.indeterminate, "keys": verdict.keys,
+        "violated_keys": list(&verdict.violated, text_or_null), "undecided_keys": list(&verdict.undecided, text_or_null),
+        "lost_writes": anomalies.lost_writes, "vanished_values": anomalies.vanished_values,
+        "stale_reads": anomalies.stale_reads, "max_staleness_us": anomalies.max_staleness,
+        "read_outage": outage(verdict.read_outage), "write_outage": outage(verdict.write_outage),
+        "violations": list(&verdict.violations, violation),
+    })
+}
+
+/// Describes an operation with the field names and words of a history's file.
+fn history_operation(operation: &Operation) -> Value {
+    let (function, value) = match &operation.action {
+        Action::Read(value) => ("read", text_or_null(value)),
+        Action::Write(None) => ("delete", Value::Null),
+        Action::Write(value) => ("write", text_or_null(value)),
+        Action::CompareAndSet { expected, new } => ("cas", json!([text_or_null(expected), text_or_null(new)])),
+    };
+    let kind = match operation.outcome {
+        Outcome::Done => "ok",
+        Outcome::Failed => "fail",
+        Outcome::Indeterminate => "info",
+    };
+    json!({ "line": operation.line, "process": operation.client, "type": kind, "f": function, "value": value })
+}
+
+fn text_or_null(text: &Option<crate::types::Value>) -> Value {
+    json!(text.as_deref().map(String::from_utf8_lossy))
 }
 
 /// Lists the keys of `mput` or `mget`. Each has its own `ok`, and its error if it failed.

@@ -3,7 +3,7 @@
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring,
-    ring_change, show,
+    ring_change, show, verdict,
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
@@ -96,6 +96,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Consistency { levels, set: true, .. } => out.line(&format!("consistency is now {levels}")),
         Response::Consistency { levels, set: false, .. } => out.line(&format!("consistency {levels}")),
         Response::Checked { report, lists } => checked(out, report, *lists),
+        Response::Judged(judged) => verdict::text(out, judged),
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),

@@ -1,0 +1,193 @@
+//! The verdict on a history: whether it is linearizable, its anomalies, and a diagram of each proof.
+
+use console::{Alignment, pad_str};
+
+use super::TextWriter;
+use super::writer::TEXT_WIDTH;
+use crate::api::error::first_names;
+use crate::command::escape;
+use crate::command::numbers::{clock, counted, grouped, timespan};
+use crate::command::wrap::widest;
+use crate::history::{Action, Anomalies, Operation, Outage, Outcome, Verdict, Violation};
+use crate::types::Value;
+
+pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
+    let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
+    match verdict.is_linearizable() {
+        Some(true) if *done == 0 => out.lead("linearizable, but no operation succeeded"),
+        Some(true) => out.lead("linearizable"),
+        Some(false) => out.error(&format!("not linearizable{}", which_keys(violated, *keys))),
+        None => {}
+    }
+    if !undecided.is_empty() {
+        out.lead(&format!("undecided{}", which_keys(undecided, *keys)));
+        out.line("the search for an order of the operations gave up");
+        out.line("hint: record a history with fewer clients per key, or in which each write has its own value");
+    }
+
+    let operations = counted(done + failed + indeterminate, "operation");
+    let [done, failed, indeterminate] = [done, failed, indeterminate].map(|count| grouped(*count));
+    out.dim(&format!(
+        "{operations} on {}: {done} done, {failed} failed, {indeterminate} indeterminate",
+        counted(*keys, "key")
+    ));
+    for (kind, outage) in [("read", verdict.read_outage), ("write", verdict.write_outage)] {
+        if let Some(Outage { from, length }) = outage {
+            let length = timespan(length);
+            out.dim(&format!("longest time without a successful {kind}: {length}, starting at {}", clock(from)));
+        }
+    }
+
+    anomalies(out, &verdict.anomalies);
+    for proof in &verdict.violations {
+        violation(out, proof);
+    }
+}
+
+/// Returns a phrase such as `: 2 of 10 keys (a, b)`. A history of one key needs none.
+fn which_keys(some: &[Option<Value>], all: u64) -> String {
+    if all == 1 {
+        return String::new();
+    }
+    let names: Vec<String> = some.iter().map(shown).collect();
+    format!(": {} of {} ({})", grouped(some.len() as u64), counted(all, "key"), first_names(&names, MAX_NAMED_KEYS))
+}
+
+fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
+    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values } = *anomalies;
+    if lost_writes > 0 {
+        let writes = counted(lost_writes, "lost write");
+        out.line(&format!("{writes}: acknowledged, but the key's last read found an older value"));
+    }
+    if vanished_values > 0 {
+        let values = counted(vanished_values, "vanished value");
+        out.line(&format!("{values}: seen once, but the key's last read found an older value"));
+    }
+    if stale_reads > 0 {
+        let age = max_staleness.map_or(String::new(), |age| format!(" for up to {}", timespan(age)));
+        out.line(&format!("{}: the value had been out of date{age}", counted(stale_reads, "stale read")));
+    }
+}
+
+fn violation(out: &mut TextWriter, Violation { key, operations }: &Violation) {
+    let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
+    let claim = match operations.len() {
+        1 => "an operation found a value that nobody wrote".to_owned(),
+        count => format!("no order of these {} operations explains the values that were found", grouped(count as u64)),
+    };
+    out.row("");
+    out.lead(&format!("{key}{claim}"));
+
+    // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
+    let mut rows: Vec<&Operation> = operations.iter().rev().collect();
+    rows.sort_by_key(|operation| operation.outcome == Outcome::Indeterminate);
+    rows.truncate(MAX_ROWS);
+    rows.sort_by_key(|operation| (operation.start, operation.line));
+    diagram(out, &rows);
+    if operations.len() > MAX_ROWS {
+        out.dim(&format!("only {MAX_ROWS} of them are drawn; --format json lists all"));
+    }
+
+    // These two violations are more often mistakes in the recording than in the store.
+    if operations.len() == 1 {
+        out.dim("hint: if the key had a value when the test began, record a write of it first");
+    } else if operations.iter().any(|operation| operation.outcome == Outcome::Failed) {
+        out.dim("hint: if the failed write only timed out, record it as info, not as fail");
+    }
+}
+
+/// Draws a row for each operation, with a bar from its start to its end. Only the order of the moments is to scale.
+fn diagram(out: &mut TextWriter, operations: &[&Operation]) {
+    let column = |title: &str, cell: fn(&Operation) -> String| -> Vec<String> {
+        std::iter::once(title.to_owned()).chain(operations.iter().copied().map(cell)).collect()
+    };
+    let lines = column("line", |operation| operation.line.to_string());
+    let clients = column("client", |operation| operation.client.to_string());
+    let actions = column("operation", action);
+    let [line_width, client_width, action_width] = [&lines, &clients, &actions].map(widest);
+
+    let mut ticks: Vec<u64> = operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+    ticks.sort_unstable();
+    ticks.dedup();
+    let width = out.style.width.min(TEXT_WIDTH);
+    let beside = width.saturating_sub(line_width + client_width + action_width + 6);
+    // In a narrow window each bar gets a line of its own.
+    let fits_beside = beside >= ticks.len().max(AXIS.chars().count());
+    let step = (if fits_beside { beside } else { width } / ticks.len()).clamp(1, MAX_STEP);
+    let place = |tick: u64| step * ticks.partition_point(|other| *other < tick);
+
+    let bar = |operation: &Operation| {
+        let start = place(operation.start.tick);
+        let bar = match (operation.outcome, place(operation.end.tick) - start) {
+            // It may take effect at any later time.
+            (Outcome::Indeterminate, _) => format!("├{}", "┄".repeat(step * ticks.len() - start - 1)),
+            (_, 0) => "│".to_owned(),
+            (_, length) => format!("├{}┤", "─".repeat(length - 1)),
+        };
+        " ".repeat(start) + &bar
+    };
+    let bars = std::iter::once(AXIS.to_owned()).chain(operations.iter().copied().map(bar));
+    for (row, bar) in bars.enumerate() {
+        let action = pad_str(&actions[row], action_width, Alignment::Left, None);
+        let label = format!("{:>line_width$}  {:>client_width$}  {action}", lines[row], clients[row]);
+        if fits_beside {
+            out.row(&format!("{label}  {bar}"));
+        } else {
+            out.row(label.trim_end());
+            out.row(&bar);
+        }
+    }
+}
+
+fn action(operation: &Operation) -> String {
+    let action = match &operation.action {
+        Action::Read(value) => format!("read {}", shown(value)),
+        Action::Write(None) => "delete".to_owned(),
+        Action::Write(value) => format!("write {}", shown(value)),
+        Action::CompareAndSet { expected, new } => format!("cas {} to {}", shown(expected), shown(new)),
+    };
+    match operation.outcome {
+        Outcome::Done => action,
+        Outcome::Failed => action + " (failed)",
+        Outcome::Indeterminate => action + " (indeterminate)",
+    }
+}
+
+fn shown(value: &Option<Value>) -> String {
+    value.as_ref().map_or("(nil)".to_owned(), |value| escape::abbreviated(escape::word(value).as_bytes()))
+}
+
+const AXIS: &str = "time →";
+const MAX_NAMED_KEYS: usize = 5;
+/// The most operations in a diagram, so that it fits a screen.
+const MAX_ROWS: usize = 12;
+/// The most columns between two moments.
+const MAX_STEP: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::render::TextStyle;
+    use crate::history;
+
+    /// Fourteen indeterminate writes could each explain the first read. Nothing explains the second.
+    #[test]
+    fn long_proof_fits_narrow_window() {
+        let event = |client, kind, function, value| {
+            format!("{{:process {client} :type :{kind} :f :{function} :value {value}}}\n")
+        };
+        let done = |function, value| event(0, "invoke", function, value) + &event(0, "ok", function, value);
+        let unanswered = String::from_iter((1..=14).map(|client| event(client, "invoke", "write", 1)));
+        let file = [done("write", 7), unanswered, done("read", 1), done("read", 7)].concat();
+        let verdict = history::judge(&history::read(&file, &mut |_| ()).unwrap(), &mut |_| ());
+
+        let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width: 40 });
+        text(&mut out, &verdict);
+        let printed = String::from_utf8(out.into_bytes()).unwrap();
+        assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
+        assert!(
+            ["write 7", "read 1", "read 7", "only 12 of them"].iter().all(|part| printed.contains(part)),
+            "{printed}"
+        );
+    }
+}

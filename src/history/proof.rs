@@ -1,0 +1,91 @@
+//! Reduces a key that is not linearizable to a few operations that prove it.
+//!
+//! Not any subset is a proof: without the write that a read saw, even a correct history fails. So a proof is a set of
+//! *chosen* accesses together with their *sources*: every write whose value a chosen access could have read. The other
+//! writes cannot help, and the other reads only add demands. If the whole key were linearizable, the proof would be too.
+//!
+//! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen at first. Then ever
+//! smaller runs of them are left out, as long as the rest still fails (Zeller and Hildebrandt, "Simplifying and Isolating
+//! Failure-Inducing Input", 2002).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
+use super::search::{Budget, Decision, decide};
+
+/// Returns the indices of the operations that prove that `accesses` are not linearizable, ascending.
+///
+/// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer than it need be.
+pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
+    let writes = WritesByValue::new(accesses);
+    let mut budget = Budget::for_accesses(accesses.len());
+    let is_enough = fails(&with_sources(&suspects, &writes), &mut budget);
+    let chosen = if is_enough { suspects } else { accesses.to_vec() };
+    shrink(chosen, &writes, &mut budget).iter().map(|access| access.index).collect()
+}
+
+/// Leaves `chosen` accesses out while the rest fails. Returns the rest with its sources.
+fn shrink(mut chosen: Vec<Access>, writes: &WritesByValue, budget: &mut Budget) -> Vec<Access> {
+    chosen.sort_by_key(|access| access.start);
+    let mut proof = with_sources(&chosen, writes);
+    let mut run = chosen.len();
+    while run > 1 {
+        run = run.min(chosen.len()).div_ceil(2);
+        // From the end, so that the first violation stays.
+        for first in (0..chosen.len()).step_by(run).rev() {
+            if budget.0 == 0 {
+                return proof;
+            }
+            let rest = [&chosen[..first], &chosen[chosen.len().min(first + run)..]].concat();
+            let attempt = with_sources(&rest, writes);
+            // Without a write that replaces them, many older writes may become sources.
+            if fails(&attempt, budget) && attempt.len() <= proof.len() {
+                chosen = rest;
+                proof = attempt;
+            }
+        }
+    }
+    proof
+}
+
+/// Returns true if `accesses` are certain not to be linearizable.
+fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
+    // One hard attempt must not use up the budget of all.
+    let allowed = budget.0 / ATTEMPT_SHARE;
+    let mut attempt = Budget(allowed);
+    let decision = decide(accesses, &mut attempt);
+    budget.0 = budget.0.saturating_sub(allowed - attempt.0 + ACCESS_COST * accesses.len());
+    decision == Decision::NotLinearizable
+}
+
+/// Returns the `chosen` accesses and their sources. A compare-and-set that is only a source counts as a plain write.
+fn with_sources(chosen: &[Access], writes: &WritesByValue) -> Vec<Access> {
+    let chosen_writes = DoneWrites::new(chosen);
+    // A read can see a write that starts before the read ends, and that no chosen write has replaced when it starts.
+    let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
+    for access in chosen {
+        if let Some(value) = access.reads {
+            windows.entry(value).or_default().push((chosen_writes.latest_start_before(access.start), access.end));
+        }
+    }
+
+    let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
+    let mut all = chosen.to_vec();
+    for (value, mut windows) in windows {
+        windows.sort_unstable();
+        let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
+        for write in writes.of(value) {
+            let opened = windows.partition_point(|(from, _)| *from <= write.end);
+            let is_source = latest_ends[..opened].last().is_some_and(|end| write.start <= *end);
+            if is_source && !is_chosen.contains(&write.index) {
+                all.push(Access { reads: None, ..*write });
+            }
+        }
+    }
+    all
+}
+
+/// One attempt may spend this part of the budget that is left.
+const ATTEMPT_SHARE: usize = 8;
+/// The units that an attempt costs for each access, beside its search.
+const ACCESS_COST: usize = 10;

@@ -1,0 +1,247 @@
+//! Decides whether one key is linearizable.
+//!
+//! If each write has its own value, the check of [`zones`] takes O(n log n). With compare-and-set, deletes or repeated
+//! values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and remembers
+//! the states that it has been in (Lowe, "Testing for Linearizability", 2017). It gives up when its budget is spent.
+//!
+//! Four rules keep the search small. None loses an order:
+//! - A read that matches the present value takes effect at once. It changes nothing, so waiting cannot help.
+//! - An indeterminate write takes effect only if another operation needs its value.
+//! - Of several indeterminate writes that do the same, the earliest is taken.
+//! - A state is skipped if the same one was reached before, and with no other indeterminate writes used up.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::register::{Access, NEVER, NIL, ValueId};
+use super::zones::{self, Anomaly, HistoryAction, HistoryEntry};
+
+/// The answer for one key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Decision {
+    Linearizable,
+    NotLinearizable,
+    /// The search has spent its budget.
+    Undecided,
+}
+
+/// The work that searches may still do. A unit is about one word that is stored or compared, so it bounds both time and
+/// memory, and the answer is the same on every machine.
+#[derive(Clone, Copy, Debug)]
+pub struct Budget(pub usize);
+
+impl Budget {
+    /// Returns the budget for a key with so many accesses: a few seconds, and more for a long history.
+    pub fn for_accesses(accesses: usize) -> Budget {
+        Budget(BASE_BUDGET + BUDGET_PER_ACCESS * accesses)
+    }
+
+    fn spend(&mut self, units: usize) {
+        self.0 = self.0.saturating_sub(units);
+    }
+}
+
+/// Decides whether the accesses of one key are linearizable. They may be in any order.
+pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
+    decide_by_zones(accesses).unwrap_or_else(|| Search::new(accesses).run(budget))
+}
+
+/// Returns `None` unless each write is unconditional and has its own value.
+fn decide_by_zones(accesses: &[Access]) -> Option<Decision> {
+    let entry = |access: &Access| {
+        let action = match (access.reads, access.writes) {
+            (Some(value), None) => HistoryAction::Read((value != NIL).then_some(value.into())),
+            (None, Some(value)) if value != NIL => HistoryAction::Write(value.into()),
+            _ => return None,
+        };
+        Some(HistoryEntry { key: (), start: access.start, finish: access.is_done().then_some(access.end), action })
+    };
+    let entries: Vec<_> = accesses.iter().map(entry).collect::<Option<_>>()?;
+
+    match zones::check(&entries).first() {
+        None => Some(Decision::Linearizable),
+        Some(Anomaly::WrittenTwice(..)) => None,
+        Some(_) => Some(Decision::NotLinearizable),
+    }
+}
+
+/// The accesses of a key, arranged for the search.
+struct Search {
+    /// The done accesses, in the order of their starts.
+    done: Vec<Access>,
+    /// The indeterminate writes, by the value that they write and then by the value that they need. Each list is in
+    /// the order of the starts.
+    indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
+}
+
+/// A point in the search: the result of putting some accesses in order.
+#[derive(Clone)]
+struct State {
+    position: Position,
+    /// The indices of the indeterminate writes that have taken effect, ascending.
+    used: Vec<usize>,
+}
+
+/// The done accesses that have taken effect, and the value of the key after them.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Position {
+    value: ValueId,
+    /// The number of done accesses that have taken effect or are `open`.
+    admitted: usize,
+    /// The places in [`Search::done`] of the accesses that may be next, ascending. All of them overlap in time.
+    open: Vec<usize>,
+}
+
+/// The access that takes effect next.
+#[derive(Clone, Copy)]
+enum Step {
+    /// The one at this place in [`Search::done`].
+    Done(usize),
+    /// The indeterminate write with this index.
+    Indeterminate { index: usize, writes: ValueId },
+}
+
+impl Search {
+    fn new(accesses: &[Access]) -> Search {
+        let mut by_start = accesses.to_vec();
+        by_start.sort_by_key(|access| access.start);
+
+        let mut search = Search { done: Vec::new(), indeterminate: BTreeMap::new() };
+        for access in by_start {
+            if access.is_done() {
+                search.done.push(access);
+            } else if let Some(value) = access.writes {
+                search.indeterminate.entry(value).or_default().entry(access.reads).or_default().push(access);
+            }
+        }
+        search
+    }
+
+    fn run(&self, budget: &mut Budget) -> Decision {
+        let mut first = State { position: Position { value: NIL, admitted: 0, open: Vec::new() }, used: Vec::new() };
+        self.admit(&mut first.position);
+
+        let mut seen: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
+        // The way to the present state, with the steps that are still to be tried at each point.
+        let mut path: Vec<(State, Vec<Step>)> = Vec::new();
+        let mut next = Some(first);
+        while let Some(state) = next {
+            if state.position.open.is_empty() {
+                return Decision::Linearizable;
+            }
+            if budget.0 == 0 {
+                return Decision::Undecided;
+            }
+
+            let earlier = seen.entry(state.position.clone()).or_default();
+            budget.spend(STATE_COST + state.position.open.len() + state.used.len() * (1 + earlier.len()));
+            if !earlier.iter().any(|used| is_subset(used, &state.used)) {
+                earlier.push(state.used.clone());
+                let steps = self.steps(&state, budget);
+                path.push((state, steps));
+            }
+            next = self.backtrack(&mut path);
+        }
+        Decision::NotLinearizable
+    }
+
+    /// Takes the last step on the path that was not tried yet, and returns the state after it.
+    fn backtrack(&self, path: &mut Vec<(State, Vec<Step>)>) -> Option<State> {
+        loop {
+            let (state, steps) = path.last_mut()?;
+            if let Some(step) = steps.pop() {
+                return Some(self.after(state, step));
+            }
+            path.pop();
+        }
+    }
+
+    /// Returns the steps that are possible in `state`, the most promising last.
+    fn steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
+        let Position { value, open, .. } = &state.position;
+        let matches = |place: &usize| self.done[*place].reads.is_none_or(|read| read == *value);
+        let mut possible: Vec<usize> = open.iter().copied().filter(matches).collect();
+        if let Some(&read) = possible.iter().find(|place| self.done[**place].writes.is_none()) {
+            return vec![Step::Done(read)];
+        }
+
+        // The access that ends first is the most urgent. Indeterminate writes are the last resort.
+        possible.sort_by_key(|place| std::cmp::Reverse(self.done[*place].end));
+        let mut steps = self.indeterminate_steps(state, budget);
+        steps.extend(possible.into_iter().map(Step::Done));
+        steps
+    }
+
+    /// Returns the indeterminate writes that are possible now, and that lead to a value which an open access needs.
+    fn indeterminate_steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
+        let Position { value, open, .. } = &state.position;
+        let deadline = self.deadline(open);
+        let mut needed: Vec<ValueId> = open.iter().filter_map(|place| self.done[*place].reads).collect();
+        let mut considered = BTreeSet::from([*value]);
+
+        let mut steps = Vec::new();
+        while let Some(writes) = needed.pop() {
+            if !considered.insert(writes) {
+                continue;
+            }
+            for (&reads, alike) in self.indeterminate.get(&writes).into_iter().flatten() {
+                // The used ones are always the earliest.
+                let unused = alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
+                budget.spend(1);
+                let Some(write) = alike.get(unused).filter(|write| write.start <= deadline) else { continue };
+                match reads {
+                    // Another indeterminate write may provide the value that this compare-and-set expects.
+                    Some(expected) if expected != *value => needed.push(expected),
+                    _ => steps.push(Step::Indeterminate { index: write.index, writes }),
+                }
+            }
+        }
+        steps
+    }
+
+    fn after(&self, state: &State, step: Step) -> State {
+        let mut next = state.clone();
+        match step {
+            Step::Done(place) => {
+                next.position.value = self.done[place].writes.unwrap_or(state.position.value);
+                next.position.open.retain(|open| *open != place);
+                self.admit(&mut next.position);
+            }
+            Step::Indeterminate { index, writes } => {
+                next.position.value = writes;
+                next.used.insert(state.used.partition_point(|used| *used < index), index);
+            }
+        }
+        next
+    }
+
+    /// Opens the accesses that start before any open one has ended.
+    fn admit(&self, position: &mut Position) {
+        let mut deadline = self.deadline(&position.open);
+        while let Some(access) = self.done.get(position.admitted).filter(|access| access.start <= deadline) {
+            deadline = deadline.min(access.end);
+            position.open.push(position.admitted);
+            position.admitted += 1;
+        }
+    }
+
+    /// Returns the earliest end of the `open` accesses. An access that starts later cannot be next.
+    fn deadline(&self, open: &[usize]) -> u64 {
+        open.iter().map(|place| self.done[*place].end).min().unwrap_or(NEVER)
+    }
+}
+
+/// Returns true if each of `some` is in `all`. Both are ascending.
+fn is_subset(some: &[usize], all: &[usize]) -> bool {
+    let mut rest = all.iter();
+    some.iter().all(|item| rest.any(|other| other == item))
+}
+
+/// The units of a search on a short history. They take up to about 500 MB.
+const BASE_BUDGET: usize = 60_000_000;
+/// Enough to visit a few states for each access, so that a long and easy history is decided.
+const BUDGET_PER_ACCESS: usize = 200;
+/// The units of a state, beside its lists.
+const STATE_COST: usize = 30;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,100 @@
+//! Histories for tests, and a checker that tries every order.
+
+use super::{Action, Moment, Operation, Outcome};
+use crate::types::rng::Rng;
+use crate::types::{Time, Value};
+
+/// Returns an operation whose ticks are also its microseconds.
+pub fn operation(action: Action, outcome: Outcome, start: u64, end: u64) -> Operation {
+    let moment = |tick| Moment { tick, time: Some(Time(tick)) };
+    Operation { client: 0, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
+}
+
+/// The value 0 stands for none.
+pub fn value(number: u64) -> Option<Value> {
+    (number > 0).then(|| number.to_string().into_bytes().into())
+}
+
+pub fn write(number: u64, start: u64, end: u64) -> Operation {
+    operation(Action::Write(value(number)), Outcome::Done, start, end)
+}
+
+pub fn read(number: u64, start: u64, end: u64) -> Operation {
+    operation(Action::Read(value(number)), Outcome::Done, start, end)
+}
+
+pub fn ended(outcome: Outcome, operation: Operation) -> Operation {
+    Operation { outcome, ..operation }
+}
+
+/// Returns a history that a correct register could produce. An operation overlaps about `overlap` others.
+///
+/// The values are below `values`. Without a limit, each write has its own, and there is no compare-and-set.
+pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> Vec<Operation> {
+    let mut held = None;
+    let mut history = Vec::new();
+    for number in 1..=length {
+        let mut draw = || value(values.map_or(number, |values| rng.below(values)));
+        let (expected, new) = (draw(), draw());
+        let action = match rng.below(if values.is_some() { 6 } else { 4 }) {
+            0 | 1 => Action::Read(held.clone()),
+            2 | 3 => Action::Write(new.clone()),
+            4 => Action::CompareAndSet { expected: held.clone(), new: new.clone() },
+            _ => Action::CompareAndSet { expected, new: new.clone() },
+        };
+
+        let is_possible = !matches!(&action, Action::CompareAndSet { expected, .. } if *expected != held);
+        let is_unanswered = rng.below(length.clamp(4, 50)) == 0;
+        let has_effect = is_possible && (!is_unanswered || rng.below(2) == 0);
+        if has_effect && !matches!(action, Action::Read(_)) {
+            held = new;
+        }
+
+        // The operation takes effect at this tick. A client may have given up before it.
+        let tick = 2 * (number + overlap);
+        let start = tick - rng.below(2 * overlap);
+        let (outcome, end) = match (is_unanswered, has_effect) {
+            (true, _) => (Outcome::Indeterminate, start + rng.below(3)),
+            (false, true) => (Outcome::Done, tick + rng.below(2 * overlap)),
+            (false, false) => (Outcome::Failed, tick),
+        };
+        history.push(Operation { line: number as usize, ..operation(action, outcome, start, end) });
+    }
+    history
+}
+
+/// Returns a short history in which up to two operations have read another value than a register would give.
+pub fn short(rng: &mut Rng) -> Vec<Operation> {
+    let length = 2 + rng.below(9);
+    let values = (rng.below(4) > 0).then(|| 2 + rng.below(4));
+    let overlap = 1 + rng.below(3);
+    let mut history = played(rng, length, overlap, values);
+    for _ in 0..rng.below(5) {
+        let other = value(rng.below(values.unwrap_or(length)));
+        if let Action::Read(read) | Action::CompareAndSet { expected: read, .. } =
+            &mut history[rng.below(length) as usize].action
+        {
+            *read = other;
+        }
+    }
+    history
+}
+
+/// Tries every order that respects time, with every subset of the indeterminate operations.
+pub fn is_linearizable(history: &[Operation]) -> bool {
+    let rest: Vec<&Operation> = history.iter().filter(|operation| operation.outcome != Outcome::Failed).collect();
+    can_finish(&rest, &None)
+}
+
+fn can_finish(rest: &[&Operation], held: &Option<Value>) -> bool {
+    let done = rest.iter().filter(|operation| operation.outcome == Outcome::Done);
+    let Some(first_end) = done.map(|operation| operation.end.tick).min() else { return true };
+    (0..rest.len()).filter(|index| rest[*index].start.tick <= first_end).any(|index| {
+        let others = [&rest[..index], &rest[index + 1..]].concat();
+        match &rest[index].action {
+            Action::Read(value) => value == held && can_finish(&others, held),
+            Action::Write(value) => can_finish(&others, value),
+            Action::CompareAndSet { expected, new } => expected == held && can_finish(&others, new),
+        }
+    })
+}

@@ -1,0 +1,60 @@
+//! `kvsim check FILE`: judges a recorded history.
+//!
+//! It changes nothing, so Ctrl-C needs no handler: it ends the program.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::{OutputFormat, Printer, SessionStatus, ShellError};
+use crate::command::{CommandError, Milestone, Response, escape, files};
+use crate::history::{self, Verdict};
+use crate::types::Time;
+use crate::types::clock::time::MonotonicClock;
+
+/// Prints the verdict on the history in a file.
+///
+/// A file that holds no history counts as a wrong argument, so that a script can tell it from a violation.
+pub fn check_history(path: &Path, format: OutputFormat) -> Result<SessionStatus, ShellError> {
+    let mut output = Printer::standard(format, false);
+    let verdict = match read_and_judge(path, &mut output) {
+        Ok(verdict) => verdict,
+        Err(error) => {
+            output.failure(Some("check"), &error, None);
+            return Ok(SessionStatus::WrongArguments);
+        }
+    };
+
+    let status = verdict.is_linearizable().map_or(SessionStatus::Undecided, SessionStatus::of);
+    match output.answer("check", &Response::Judged(Box::new(verdict))) {
+        // A reader that goes away, such as `head`, is not an error.
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(status),
+    }
+}
+
+fn read_and_judge(path: &Path, output: &mut Printer) -> Result<Verdict, CommandError> {
+    let name = escape::path(path);
+    let failure = |problem: String, remedy| CommandError::file(&name, &problem, "nothing was checked", remedy);
+    let clock = MonotonicClock::start();
+    let mut report = |done: usize, all: usize| {
+        if clock.now() > QUIET_TIME {
+            // Drawing a bar never fails.
+            let _ = output.bar(Milestone::Checked(done as u64, all as u64));
+        }
+    };
+
+    let text = files::read_text_within(path, MAX_HISTORY_MIB);
+    let text = text.map_err(|error| failure(error.to_string(), "check the name, the permissions and the content"))?;
+    let lines = text.lines().count();
+    let operations = history::read(&text, &mut |line| report(line, lines));
+    let operations =
+        operations.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?;
+    drop(text);
+
+    Ok(history::judge(&operations, &mut |judged| report(judged, operations.len())))
+}
+
+/// The limit of a history's file: about five million operations, which take some gigabytes of memory.
+const MAX_HISTORY_MIB: u64 = 1_024;
+/// A check that ends within this time shows no progress bar.
+const QUIET_TIME: Time = Time::SECOND;
