@@ -182,3 +182,29 @@ fn rolled_back_former_owner_revives_no_deleted_key() {
         assert_eq!(cluster.check().violations, [""; 0], "seed {seed}");
     }
 }
+
+/// Seed 19081117. A put with a TTL times out while the coordinator's clock is ahead. Its TTL starts over on each replica,
+/// so one owner has purged it when the other hands it over.
+#[test]
+fn owner_may_have_purged_unacknowledged_put() {
+    for wait_ms in (600..1_500).step_by(100) {
+        let config =
+            ClusterConfig { nodes: 3, replicas: 2, vnodes: 8, timeout: Time(50_000), ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.watch(true);
+        cluster.kill("node2").unwrap();
+        cluster.skew_all(1_400_000);
+        let options = RequestOptions { level: Some(Level::All), via: Some(node(1)), ttl: Some(Time::SECOND) };
+        assert!(cluster.put(b"dall1", b"value", &options).unwrap_err().is_indeterminate());
+
+        cluster.kill("node1").unwrap();
+        cluster.skew_all(0);
+        cluster.restart("node1").unwrap();
+        cluster.advance(Time(300_000));
+        cluster.remove_node("node2", true).unwrap();
+        cluster.advance(Time(wait_ms * 1_000));
+        cluster.repair().unwrap();
+        cluster.add_node("last", 1.0).unwrap();
+        assert_eq!(cluster.check().violations, [""; 0], "after {wait_ms} ms");
+    }
+}

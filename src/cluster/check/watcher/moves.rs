@@ -148,8 +148,10 @@ impl Watcher {
         let was_durable =
             |node, version| acks.may_have_lost(world, node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
-            let is_gone =
-                write.is_some_and(|write| write.version >= copy.version && write.is_gone(world.latest_clock()));
+            // A write that timed out takes effect like any other, so its TTL or its delete counts too.
+            let now = world.latest_clock();
+            let is_gone = write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
+                || acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
