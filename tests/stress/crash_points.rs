@@ -188,10 +188,6 @@ impl Work {
             do_to(&store, *deed).unwrap();
             counts.push(ends(&disk).len() as u64);
         }
-        // A merge adds no record where the clock is noted.
-        for (number, _) in self.deeds.iter().enumerate().filter(|(_, deed)| matches!(deed, Deed::Merge)) {
-            counts.insert(number + 1, counts[number]);
-        }
         let (name, bytes) = disk.dump().into_iter().next().unwrap();
         let first = HEADER_BYTES;
         let states = std::iter::once(first).chain(ends(&disk)).map(|end| {
@@ -200,7 +196,33 @@ impl Work {
             let (store, restored) = open(Arc::new(cut), options(SyncPolicy::Never, LARGE, false)).unwrap();
             State::of(&store, restored)
         });
-        Expected { counts, states: states.collect() }
+        let mut states: Vec<State> = states.collect();
+        // The last step of a merge adds one record, which changes nothing. The other steps add none.
+        for (number, is_last) in self.merge_steps() {
+            let count = counts[number];
+            counts.insert(number + 1, count);
+            if is_last {
+                counts[number + 1..].iter_mut().for_each(|count| *count += 1);
+                states.insert(count as usize, states[count as usize].clone());
+            }
+        }
+        Expected { counts, states }
+    }
+
+    /// The numbers of the deeds that are steps of a merge, and whether each one finishes its merge.
+    fn merge_steps(&self) -> Vec<(usize, bool)> {
+        let disk = self.start();
+        let (store, _) = open(Arc::new(disk.clone()), self.options()).unwrap();
+        let segments = || disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal"));
+        let mut steps = Vec::new();
+        for (number, deed) in self.deeds.iter().enumerate() {
+            let before: Vec<(String, Vec<u8>)> = segments().collect();
+            do_to(&store, *deed).unwrap();
+            if matches!(deed, Deed::Merge) {
+                steps.push((number, !segments().eq(before)));
+            }
+        }
+        steps
     }
 
     /// Refused without the flag, or opened as one that has lost something; recovered with it, to the same records; and no
