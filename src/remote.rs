@@ -38,7 +38,7 @@ use serde_json::Value as Json;
 
 pub use self::flags::ClientFlags;
 use self::http::{HttpClient, NoResponse, NodeResponse};
-pub use self::http::{NodeRequest, peer_agent};
+pub use self::http::{NodeRequest, peer_agent, sender_agent};
 pub use self::identity::{Identity, is_node_address};
 use self::routing_table::RoutingTable;
 use crate::api::ClusterSettings;

@@ -220,14 +220,27 @@ fn new_agent() -> Agent {
 ///
 /// With one timeout for the whole request, ureq would start a thread each time to look up a numeric address.
 pub fn peer_agent(timeout: Duration) -> Agent {
+    peer_config(timeout).build().into()
+}
+
+/// Like [`peer_agent`], for the node at `address`. Its requests name it, so that a proxy can tell whose they are.
+pub fn sender_agent(timeout: Duration, address: &str) -> Agent {
+    peer_config(timeout).user_agent(sender_name(address)).build().into()
+}
+
+/// Returns the `User-Agent` of the node at `address`.
+pub fn sender_name(address: &str) -> String {
+    format!("kvsim-node ({address})")
+}
+
+/// Returns the settings of [`peer_agent`].
+pub fn peer_config(timeout: Duration) -> ConfigBuilder<AgentScope> {
     agent_config()
         .timeout_connect(Some(timeout))
         .timeout_send_request(Some(timeout))
         .timeout_send_body(Some(timeout))
         .timeout_recv_response(Some(timeout))
         .timeout_recv_body(Some(timeout))
-        .build()
-        .into()
 }
 
 /// Returns the settings of every HTTP client. It goes straight to the node: a proxy from the environment would not reach

@@ -38,6 +38,7 @@ use self::handle::NodeHandle;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
 use crate::api::ClusterSettings;
+use crate::remote::is_node_address;
 use crate::types::check_label;
 
 /// The flags of `kvsim node` itself.
@@ -54,6 +55,14 @@ pub struct NodeFlags {
     /// A node of the cluster to join. Without it, a new directory starts a new cluster
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub join: Option<String>,
+
+    /// The address at which the others reach this node, if a proxy is in front of it [default: 127.0.0.1:PORT]
+    #[arg(long, value_name = "127.0.0.1:PORT", value_parser = advertised)]
+    pub advertise: Option<String>,
+}
+
+fn advertised(text: &str) -> Result<String, &'static str> {
+    if is_node_address(text) { Ok(text.to_owned()) } else { Err("expected 127.0.0.1:PORT: nodes use no other address") }
 }
 
 fn label(text: &str) -> Result<String, String> {
@@ -155,14 +164,16 @@ fn serve(
     let port = settings.flags.port;
     let failed = |error: io::Error| NodeError::Port(port, error);
     // A node that joins through itself would wait for its own answer.
-    if let Some(address) = settings.flags.join.clone().filter(|join| join.ends_with(&format!(":{port}"))) {
+    let is_own = |join: &String| join.ends_with(&format!(":{port}")) || Some(join) == settings.flags.advertise.as_ref();
+    if let Some(address) = settings.flags.join.clone().filter(is_own) {
         return Err(NodeError::OwnAddress { address });
     }
 
     let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
     // The port is bound before the join, because the other nodes connect to it as soon as the join begins.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
-    let address = listener.local_addr().map_err(failed)?.to_string();
+    let listening = listener.local_addr().map_err(failed)?.to_string();
+    let address = settings.flags.advertise.clone().unwrap_or_else(|| listening.clone());
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
     let directory_notes = dir.directory.finish_recovery();
     for note in dir.recovery_note.iter().chain(&directory_notes) {
@@ -172,7 +183,7 @@ fn serve(
     let (event_loop, inputs) = NodeLoop::open(dir, number, &address)?;
     let handle = NodeHandle::new(event_loop.identity(), inputs);
     state.is_serving.store(true, Ordering::SeqCst);
-    (settings.print)(&format!("listening on http://{address}"));
+    (settings.print)(&format!("listening on http://{listening}"));
     let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;
     if let Some(contact) = settings.flags.join.clone() {
         let node = handle.clone();

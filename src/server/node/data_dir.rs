@@ -239,7 +239,8 @@ mod tests {
     fn recover_alone_makes_last_member_voter() {
         let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
         let start = |is_alone| {
-            let (flags, data_dir) = (NodeFlags { port: 1, id: None, join: None }, Some(directory.path().into()));
+            let (flags, data_dir) =
+                (NodeFlags { port: 1, id: None, join: None, advertise: None }, Some(directory.path().into()));
             let (config, print) = (ClusterSettings::default(), |_: &str| {});
             let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
             let dir = NodeDir::open(&settings, None).unwrap();

@@ -101,7 +101,12 @@ impl NodeLoop {
         let contact = others().next().map(|peer| peer.node);
         let node = dir.open_node(me, number.is_none(), contact, now)?;
 
-        let mut peers = Peers { cluster: dir.cluster(), links: BTreeMap::new(), print: dir.settings.print };
+        let mut peers = Peers {
+            cluster: dir.cluster(),
+            own_address: address.to_owned(),
+            links: BTreeMap::new(),
+            print: dir.settings.print,
+        };
         for peer in others() {
             peers.set_address(peer.clone());
         }

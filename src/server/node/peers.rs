@@ -17,13 +17,15 @@ use tokio::sync::OwnedSemaphorePermit;
 use ureq::Agent;
 
 use crate::protocol::wire::{FrameError, PeerAddr};
-use crate::remote::{Identity, NodeRequest, peer_agent};
+use crate::remote::{Identity, NodeRequest, sender_agent};
 use crate::server::limits::ByteBudget;
 use crate::types::NodeId;
 
 /// The other nodes whose addresses are known.
 pub struct Peers {
     pub cluster: u64,
+    /// The address that this node advertises.
+    pub own_address: String,
     pub links: BTreeMap<NodeId, PeerLink>,
     /// Prints a line about a peer for the user.
     pub print: fn(&str),
@@ -53,7 +55,8 @@ impl Peers {
         let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
         let identity = Identity { cluster: self.cluster, node: Some(node) };
         let print = self.print;
-        let thread = thread::spawn(move || deliver(&waiting, &peer, identity, print));
+        let agent = sender_agent(TIMEOUT, &self.own_address);
+        let thread = thread::spawn(move || deliver(&agent, &waiting, &peer, identity, print));
         let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         // This drops the link to the old address, whose thread then ends.
         self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent: Cell::new(false), thread });
@@ -90,8 +93,7 @@ impl Peers {
 }
 
 /// Posts the queued frames to a peer until the queue is closed. A lasting refusal is printed once.
-fn deliver(queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, print: fn(&str)) {
-    let agent = peer_agent(TIMEOUT);
+fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, print: fn(&str)) {
     let mut last_status = ACCEPTED;
     while let Ok((mut batch, _)) = queue.recv() {
         while batch.len() < BATCH_BYTES
@@ -100,7 +102,7 @@ fn deliver(queue: &Receiver<QueuedFrames>, peer: &PeerAddr, identity: Identity, 
             batch.extend_from_slice(&more);
         }
 
-        let Ok(status) = post(&agent, &peer.address, identity, batch) else {
+        let Ok(status) = post(agent, &peer.address, identity, batch) else {
             // The frames that have waited meanwhile would come too late as well.
             queue.try_iter().for_each(drop);
             continue;
@@ -150,6 +152,7 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::remote::peer_agent;
 
     const NODE: Identity = Identity { cluster: 0xc1, node: Some(NodeId(3)) };
     const LONG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -251,7 +254,8 @@ mod tests {
     fn unsent_message_is_reported_once() {
         static LINES: std::sync::Mutex<Vec<String>> = std::sync::Mutex::new(Vec::new());
         let print = |line: &str| LINES.lock().unwrap().push(line.to_owned());
-        let (mut peers, node) = (Peers { cluster: 1, links: BTreeMap::new(), print }, NodeId(2));
+        let (mut peers, node) =
+            (Peers { cluster: 1, own_address: String::new(), links: BTreeMap::new(), print }, NodeId(2));
         let since = crate::types::Time(0);
         peers.set_address(PeerAddr { node, label: "b".into(), address: "127.0.0.1:1".into(), since });
         (0..2).for_each(|_| peers.report_unsent(node, "b", FrameError::TooLong));
