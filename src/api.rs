@@ -22,7 +22,11 @@ mod request;
 #[cfg(feature = "cli")]
 mod settings;
 #[cfg(feature = "cli")]
+pub(crate) mod stats;
+#[cfg(feature = "cli")]
 pub(crate) mod summary;
+#[cfg(feature = "cli")]
+pub(crate) mod workload;
 
 pub use error::Error;
 

@@ -18,9 +18,10 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
-use self::shared::SharedFlags;
+use self::shared::{EngineChoice, SharedFlags};
 use crate::command::script_header::ScriptHeader;
 use crate::command::{FileAccess, escape, grammar, topics};
+use crate::engine::EngineUrl;
 use crate::guide;
 use crate::remote;
 use crate::server::{node, redis};
@@ -224,8 +225,19 @@ impl Cli {
     /// Checks that the values of the flags go together.
     fn check_values(&self) -> Result<(), String> {
         let SharedFlags { nodes, replicas, vnodes, seed, save, recover, data_dir, .. } = &self.shared;
+        let SharedFlags { engine, set, connect, .. } = &self.shared;
         let is_script = self.commands.is_some() || self.action.is_some();
+        let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
         let problem = match &self.action {
+            // clap would repeat the URL in its error, and with it a password.
+            _ if let Some(Err(problem)) = connect.as_deref().map(EngineUrl::parse) => &format!("--connect: {problem}"),
+            _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
+                "--set requires --engine with one real engine"
+            }
+            _ if engine.len() > 1 && self.commands.is_none() && !is_file => {
+                "several engines require a script that can be read again: kvsim run FILE, or -c"
+            }
+            _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
             Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
             Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
                 "--seed cannot be used with --seeds, --for, --minutes or --gate"
@@ -275,13 +287,14 @@ fn subcommand_name(name: &str) -> Result<String, String> {
 /// The end of `kvsim check --help`.
 const CHECK_HELP: &str = "\
 Exit codes: 0 linearizable, 1 not linearizable, 2 no valid history, 3 undecided.
-At the prompt, check takes no file: it checks the simulated cluster.
+At the prompt, check takes no file: it checks the session.
 More: kvsim guide histories";
 
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
   KVSIM_DATA_DIR  The prompt's data directory, if --data-dir is not given
+  KVSIM_PASSWORD  The password for --connect; KVSIM_USER is its user
   NO_COLOR        Disables colour, if set and not empty
 
 Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments,

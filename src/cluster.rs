@@ -14,7 +14,7 @@
 //! | `world/` | hosts, network, disks, queue and faults. It emits observations, and knows no other part |
 //! | `check/` | the checkers, which read the observations |
 //! | `record/` | the trace, the metrics and the recording, which read them too |
-//! | `requests.rs`, `workload.rs` | the clients |
+//! | `requests.rs`, `workload.rs`, `history.rs` | the clients, and what they saw |
 //! | `admin/`, `change.rs`, `faults.rs` | the operator |
 //!
 //! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
@@ -35,6 +35,7 @@ mod checking;
 mod data_dir;
 mod dispatch;
 mod faults;
+mod history;
 mod inspect;
 mod lifecycle;
 mod membership_view;
@@ -63,11 +64,11 @@ use crate::protocol::hints::HintOptions;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Levels, NodeId, Time};
 
+pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
 pub use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
-pub use workload::MAX_CLIENTS;
 pub(crate) use world::delays;
 pub use world::trap::{Trap, TrapEffect};
 
@@ -236,6 +237,7 @@ pub struct Cluster {
     /// The answers that their callers have not taken yet.
     answers: BTreeMap<OperationId, Result<OpReport, Error>>,
     workload: workload::WorkloadState,
+    history: history::SimHistory,
     interrupt_flag: Arc<AtomicBool>,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
@@ -257,6 +259,7 @@ impl Cluster {
             changes: Default::default(),
             answers: BTreeMap::new(),
             workload: Default::default(),
+            history: Default::default(),
             interrupt_flag: Arc::default(),
             interrupt: InterruptState::default(),
             outputs: Vec::new(),

@@ -32,6 +32,7 @@ pages! {
     redis: "a cluster behind the Redis protocol",
     testing: "campaigns, invariants, planted bugs, guarantees",
     histories: "checking what the clients of any store saw",
+    engines: "the same prompt on etcd, Valkey and Redis",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",
     library: "the embedded key-value store",

@@ -6,7 +6,8 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `file` | reads a history in Jepsen's EDN or in JSON Lines |
+//! | `recorder` | records the history of a session |
+//! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON Lines |
 //! | `verdict` | judges it key by key, with the modules below |
 //! | `anomalies` | finds stale reads, lost writes and outages |
 //! | `proof` | reduces a key that is not linearizable to a few operations |
@@ -22,16 +23,20 @@
 mod anomalies;
 mod file;
 mod proof;
+mod recorder;
 mod register;
 mod search;
 #[cfg(test)]
 mod testing;
 mod verdict;
+mod writer;
 pub mod zones;
 
 pub use anomalies::{Anomalies, Outage};
 pub use file::{MalformedHistory, read};
+pub use recorder::{HistoryRecorder, RecordedHistory, Ticket};
 pub use verdict::{Verdict, Violation, judge};
+pub use writer::{HistoryFormat, write};
 
 use crate::types::{Time, Value};
 

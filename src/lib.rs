@@ -29,6 +29,7 @@
 //! server, tools                Redis, HTTP, kvsim node; benchmark, campaigns, calculators
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
+//! engine                       real stores as a backend: etcd, Valkey, Redis
 //! cluster, embedded, remote    the backends: simulated, library, live nodes
 //! history                      what clients saw, and the verdict on it
 //! api                          requests, reports, errors, the traits of a backend
@@ -95,6 +96,8 @@ mod cli;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod command;
 mod embedded;
+#[cfg(feature = "cli")]
+mod engine;
 #[cfg(feature = "cli")]
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod history;

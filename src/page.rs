@@ -11,8 +11,10 @@ pub mod svg;
 use serde::Serialize;
 
 use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
+use crate::command::Response;
 use crate::command::findings::{FigureTable, Findings};
-use crate::command::render::Column;
+use crate::command::render::{Column, TextStyle, text};
+use crate::history::Verdict;
 use crate::types::escape;
 
 /// The data that a page starts with.
@@ -69,6 +71,22 @@ impl FindingsPage {
             remarks: findings.remarks.iter().map(|remark| shown(remark)).collect(),
         }
     }
+
+    /// Shows the verdict on a history, with a picture of each proof.
+    pub fn of_verdict(command: &str, verdict: &Verdict, notes: &[String]) -> FindingsPage {
+        let (text, plots) = verdict_with_pictures(verdict, notes);
+        let mut lines = text.lines().map(str::to_owned);
+        let headline = lines.next().unwrap_or_default();
+        FindingsPage { command: command.to_owned(), headline, tables: Vec::new(), plots, remarks: lines.collect() }
+    }
+}
+
+/// Returns the text of a verdict without its diagrams, and these as pictures.
+pub fn verdict_with_pictures(verdict: &Verdict, notes: &[String]) -> (String, Vec<PlotImage>) {
+    let rest = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
+    let text =
+        text::render(&Response::Judged { verdict: rest, is_own: true, notes: notes.to_vec() }, TextStyle::default());
+    (String::from_utf8_lossy(&text).into_owned(), verdict.violations.iter().map(svg::violation).collect())
 }
 
 /// Returns the page with `data` inside.

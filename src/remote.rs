@@ -37,10 +37,11 @@ use std::sync::atomic::AtomicBool;
 use serde_json::Value as Json;
 
 pub use self::flags::ClientFlags;
-use self::http::{HttpClient, NoResponse, NodeResponse};
-pub use self::http::{NodeRequest, peer_agent, sender_agent};
+use self::http::{HttpClient, NoResponse};
+pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
 pub use self::identity::{Identity, is_node_address};
-use self::routing_table::RoutingTable;
+pub use self::keys::labels_in;
+pub use self::routing_table::RoutingTable;
 use crate::api::ClusterSettings;
 use crate::api::Error;
 use crate::types::Time;

@@ -7,7 +7,7 @@
 //! Tests: the `tests` beside each module; `tests/processes`, `tests/redis` and `tests/cli/ui.rs`.
 
 pub mod http;
-mod limits;
+pub mod limits;
 pub mod node;
 mod prometheus;
 pub mod redis;

@@ -1,7 +1,7 @@
 //! The prompt, scripts and pipes: reads lines, runs their commands and prints the answers.
 //!
 //! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_live`] does the same on nodes
-//! that are processes. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
+//! that are processes, and [`run_engines`] on real stores. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
 //! its errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a
 //! prompt in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script
 //! ends.
@@ -10,7 +10,7 @@
 //! themselves are in [`command`](crate::command).
 //!
 //! From top to bottom: `prompt`, `ui` and `sandbox` feed lines to a `session`, which `open` creates. The session runs
-//! them on a `simulated` or a `live` cluster. It reads through `script` and `editor`, and writes through `output` and
+//! them on a `simulated` or a `live` cluster, or on an `engine`. It reads through `script` and `editor`, and writes through `output` and
 //! `save`; none of these knows the session.
 //!
 //! Tests: `tests/cli/scripts.rs` (the golden scripts in `tests/cli/scripts`), the other `tests/cli`,
@@ -21,12 +21,14 @@ mod check;
 mod complete;
 pub mod demo;
 mod editor;
+mod engine;
 mod interrupt;
 mod live;
 mod open;
 mod output;
 mod prompt;
 mod query;
+mod real;
 mod sandbox;
 mod save;
 mod script;
@@ -34,6 +36,7 @@ mod session;
 mod simulated;
 mod ui;
 mod undo;
+mod verdict;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -42,6 +45,7 @@ pub use self::check::check_history;
 use self::interrupt::CtrlC;
 pub use self::output::{OutputFormat, Printer, stdout_style};
 pub use self::query::run_query;
+pub use self::real::{run_connected, run_engines};
 pub use self::sandbox::{demo, lesson, save_seed};
 use self::script::Script;
 use self::session::{Flow, LineContext, Session, Subject};

@@ -8,6 +8,7 @@ mod cli;
 mod cluster;
 mod conformance;
 mod embedded;
+mod engines;
 #[path = "fuzzing/smoke.rs"]
 mod fuzz_smoke;
 #[cfg(feature = "cli")]

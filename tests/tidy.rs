@@ -17,6 +17,7 @@ const LAYERS: &[&[&str]] = &[
     &["server", "tools"],
     &["page"],
     &["command"],
+    &["engine"],
     &["cluster", "embedded", "remote"],
     &["history"],
     &["api"],

@@ -34,13 +34,13 @@ pub struct WriteReport {
     pub key: Vec<u8>,
     /// The key's preference list.
     pub replicas: Vec<String>,
-    /// The replicas that acknowledged before the answer, in order of arrival.
+    /// The replicas that acknowledged before the answer, in order of arrival. A real engine may name fewer than `needed`.
     pub acks: Vec<String>,
     /// The replicas that could not acknowledge, with the reason: `down`, `paused`, `partitioned from node1`.
     pub unreachable: Vec<(String, Cow<'static, str>)>,
     /// The number of acknowledgements needed.
     pub needed: usize,
-    /// The version written.
+    /// The version written; zero on a real engine.
     pub version: Version,
     /// A newer version that makes this one invisible.
     pub newer: Option<Version>,

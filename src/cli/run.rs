@@ -8,9 +8,10 @@ use super::{Cli, CliCommand, command, help};
 use crate::api::{Diagnostic, ErrorCode};
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
+use crate::engine::EngineUrl;
 use crate::guide;
 use crate::server::{node, redis};
-use crate::shell::{self, LineSource, OutputFormat, SessionStatus, ShellError};
+use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
 use crate::tools::benchmark;
 use crate::tools::campaign::{self, CampaignConfig, CampaignStatus};
 
@@ -23,10 +24,18 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
     let session = |input| shared.session(input, format);
     let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
+    let run_session = |options: &SessionOptions| {
+        let engines: Vec<_> = shared.engine.iter().map(|choice| choice.0).collect();
+        match shared.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
+            Some(url) => shell::run_connected(&url, &shared.engine_settings(), options),
+            None if engines.is_empty() => shell::run(options),
+            None => shell::run_engines(&engines, &shared.engine_settings(), options),
+        }
+    };
 
     let Some(action) = action else {
         let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
-        let status = if demo { shell::demo(None, !no_pause, &options)? } else { shell::run(&options)? };
+        let status = if demo { shell::demo(None, !no_pause, &options)? } else { run_session(&options)? };
         return Ok(status);
     };
 
@@ -34,8 +43,8 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Run { file, demo: true, no_pause } => {
             shell::demo(None, !no_pause, &session(LineSource::File(file)))?
         }
-        CliCommand::Run { file, .. } if file.as_os_str() == "-" => shell::run(&session(LineSource::Piped))?,
-        CliCommand::Run { file, .. } => shell::run(&session(LineSource::File(file)))?,
+        CliCommand::Run { file, .. } if file.as_os_str() == "-" => run_session(&session(LineSource::Piped))?,
+        CliCommand::Run { file, .. } => run_session(&session(LineSource::File(file)))?,
         CliCommand::Demo { chapter, no_pause } => shell::demo(chapter, !no_pause, &typed(None))?,
         CliCommand::Lesson { name, answer } => shell::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
         CliCommand::Ui { script, port, no_open } => {
@@ -53,7 +62,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
                 simulate(&config)?
             }
         }
-        CliCommand::Check { file } => shell::check_history(&file, format)?,
+        CliCommand::Check { file } => shell::check_history(&file, format, shared.save.as_deref())?,
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Serve(flags) => redis::run(&shared.serve(flags), &mut print_line).map(done)?,
         CliCommand::Client(flags) => {
@@ -160,7 +169,7 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
     }
 
     // clap's text is reworded to look like every other error: a code, the problem, and a hint.
-    let text = error.render().to_string();
+    let text = without_passwords(&error.render().to_string());
     let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
         if !line.starts_with("For more information, ") {
@@ -170,6 +179,15 @@ pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
         }
     }
     SessionStatus::WrongArguments
+}
+
+/// Hides the login of each URL in a text. clap repeats a misplaced argument in its error.
+fn without_passwords(text: &str) -> String {
+    let hide = |word: &str| match word.split_once("://").zip(word.rsplit_once('@')) {
+        Some(((scheme, _), (_, host))) => format!("{scheme}://***@{host}"),
+        None => word.to_owned(),
+    };
+    text.split_inclusive(char::is_whitespace).map(hide).collect()
 }
 
 /// Shows a page in `pager`. Prints it if there is no terminal, or if the pager fails.

@@ -10,6 +10,7 @@ use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{self, CommandError, UsageError, grammar, units};
+use crate::engine::{EngineKind, EngineSettings};
 use crate::server::{node, redis};
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
 use crate::storage::log::SyncPolicy;
@@ -48,8 +49,9 @@ pub(super) struct SharedFlags {
     sync: SyncPolicy,
 
     /// How many replicas must answer a read or a write. Also accepts a number, strong (quorum) or eventual (one)
-    #[arg(long, value_name = "LEVEL", global = true, default_value = "quorum", value_parser = level(), ignore_case = true)]
-    consistency: Level,
+    /// [default: quorum; on a real engine, its own]
+    #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
+    consistency: Option<Level>,
 
     /// Consistency level for reads only
     #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
@@ -59,7 +61,7 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
     write: Option<Level>,
 
-    /// Timeout per operation, in virtual time except for node and client
+    /// Timeout per operation, in virtual time on a simulated cluster
     #[arg(long, value_name = "D", global = true, default_value = "1s", value_parser = timeout)]
     timeout: Time,
 
@@ -92,10 +94,26 @@ pub(super) struct SharedFlags {
     #[arg(long, global = true)]
     pub(super) trust: bool,
 
-    /// Save the run as a replay page (.html), a script (.kvsim), events (.jsonl) or a picture (.svg)
+    /// Save the run as a replay page (.html), a script (.kvsim), events (.jsonl), a picture (.svg) or a history (.edn)
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) save: Option<PathBuf>,
+
+    /// Start a real cluster of this store on this machine. A script can run on several, to compare them
+    #[arg(long, value_name = "NAME,..", global = true, value_delimiter = ',', value_parser = engine())]
+    pub(super) engine: Vec<EngineChoice>,
+
+    /// With --engine: pass a setting on to the store's own program; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", global = true, value_parser = setting)]
+    pub(super) set: Vec<(String, String)>,
+
+    /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT or redis://HOST:PORT (with TLS: etcds:// and so on)
+    #[arg(long, value_name = "URL", global = true)]
+    pub(super) connect: Option<String>,
 }
+
+/// A value of `--engine`. `None` stands for the simulated cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EngineChoice(pub(super) Option<EngineKind>);
 
 impl SharedFlags {
     /// Fills in the flags that were not given from the `# with:` line of a script.
@@ -115,8 +133,8 @@ impl SharedFlags {
             cache_entries: self.cache_entries as usize,
             sync: self.sync,
             levels: Levels {
-                read: self.read.unwrap_or(self.consistency),
-                write: self.write.unwrap_or(self.consistency),
+                read: self.read.or(self.consistency).unwrap_or_default(),
+                write: self.write.or(self.consistency).unwrap_or_default(),
             },
             timeout: self.timeout,
             seed: self.seed.unwrap_or(defaults.seed),
@@ -155,6 +173,17 @@ impl SharedFlags {
         }
     }
 
+    pub(super) fn engine_settings(&self) -> EngineSettings {
+        EngineSettings {
+            nodes: self.nodes.map(usize::from),
+            replicas: self.replicas.map(usize::from),
+            read: self.read.or(self.consistency),
+            write: self.write.or(self.consistency),
+            timeout: self.timeout,
+            options: self.set.clone(),
+        }
+    }
+
     pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
         let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
         let is_alone = self.recover.as_deref() == Some("alone");
@@ -190,7 +219,7 @@ impl SharedFlags {
             vnodes,
             sync,
             seed,
-            level: self.consistency,
+            level: self.consistency.unwrap_or_default(),
             format: self.format,
             ..defaults
         }
@@ -204,7 +233,13 @@ fn supports(subcommand: &str, flag: &str) -> bool {
     }
 
     let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
+    let session = "consistency read write timeout format bail trust save";
     match subcommand {
+        // A real engine has its own settings.
+        "--engine" => among(session) || among("engine set nodes replicas ephemeral"),
+        "--connect" => among(session) || flag == "connect",
+        // Only the prompt and scripts run on a real engine.
+        _ if subcommand != "run" && among("engine set connect") => false,
         // Each chapter has its own cluster, and the output is text.
         "demo" | "--demo" => among("seed save"),
         "run --demo" => among("seed save trust"),
@@ -215,7 +250,7 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         // The seeds choose everything else.
         "simulate" => among("seed nodes format save"),
         // It runs no cluster.
-        "check" => among("format"),
+        "check" => among("format save"),
         // It is one node, with the machine's clock and network.
         "node" => !among("nodes seed latency format bail trust save"),
         // The nodes have their own settings.
@@ -241,11 +276,13 @@ pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
         Some(("run", inner)) if inner.get_flag("demo") => ("run --demo", inner),
         Some(subcommand) => subcommand,
         None if matches.get_flag("demo") => ("--demo", matches),
-        None => return None,
+        None => ("run", matches),
     };
 
     // A shared flag may stand before or after the subcommand. A default value does not count as given.
     let is_given = |id: &str| [matches, inner].iter().any(|at| at.value_source(id) == Some(ValueSource::CommandLine));
+    let real = ["--engine", "--connect"].into_iter().find(|flag| subcommand == "run" && is_given(&flag[2..]));
+    let subcommand = real.unwrap_or(subcommand);
     let flag = unsupported_flags(subcommand).into_iter().find(|flag| is_given(flag.get_id().as_str()))?;
     Some(format!("{subcommand} does not take --{}", flag.get_long().unwrap_or_default()))
 }
@@ -263,6 +300,16 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 fn level() -> impl TypedValueParser<Value = Level> {
     let names = Level::ALL.map(|level| PossibleValue::new(level.name()).aliases(grammar::level_aliases(level)));
     PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
+}
+
+fn engine() -> impl TypedValueParser<Value = EngineChoice> {
+    let names = EngineKind::ALL.map(EngineKind::name).into_iter().chain(["sim"]);
+    PossibleValuesParser::new(names).map(|name| EngineChoice(EngineKind::ALL.into_iter().find(|it| it.name() == name)))
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn timeout(text: &str) -> Result<Time, String> {

@@ -24,12 +24,11 @@ impl Backend for Cluster {
         {
             return Err(LimitError::Value { len: value.len(), max }.into());
         }
-        // The TTL counts from the moment at which the coordinator gets the request, so the expiry is not known yet.
-        self.start_op(key, action.into_op(None), &options)
+        self.start_recorded(key, action, &options)
     }
 
     fn poll(&mut self, id: &mut OperationId) -> Option<Result<OpReport, Error>> {
-        self.take_answer(*id)
+        self.take_answer(*id).inspect(|answer| self.record_end(*id, answer))
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
@@ -87,7 +86,11 @@ impl Administration<Box<AdminJob>> for Cluster {
     }
 
     fn poll_job(&mut self, job: &mut Box<AdminJob>) -> Option<Result<AdminResult, Error>> {
-        self.poll_admin(job)
+        let result = self.poll_admin(job)?;
+        if let Ok(AdminResult::Cleared(_)) = result {
+            self.history.recorder.restart();
+        }
+        Some(result)
     }
 
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {

@@ -58,8 +58,9 @@ impl Cluster {
         self.observers.trace.messages_about(&self.world, key)
     }
 
-    /// Starts to record for the page.
+    /// Starts to record for the page, and for the history.
     pub(crate) fn start_recording(&mut self) {
+        self.history = super::history::SimHistory::enabled();
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
     }
 

@@ -1,13 +1,9 @@
 //! Simulated clients that read and write in the background while other commands run.
 //!
 //! Each client runs a closed loop: it sends a request, waits for the answer, and sends the next, until its time is
-//! over. It uses the keys `client:0` to `client:999`, and every write has a new value. A random serving node
-//! coordinates, and the way there and back takes the network's time. Errors are counted, and the client goes on. The
-//! clients have their own random stream, so they do not shift the draws of the network.
-//!
-//! Latencies are reported as measured; a request that timed out counts with the time that its client waited. A waiting
-//! client sends nothing, so a long pause is only one slow request among thousands (coordinated omission). The report
-//! therefore lists such requests separately, as a [`Stall`].
+//! over. The requests are those of the [`Workload`]. A random serving node coordinates, and the way there and back takes
+//! the network's time. Errors are counted, and the client goes on. The clients have their own random stream, so they do
+//! not shift the draws of the network.
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to the
 //! [ack history](super::check::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
@@ -20,26 +16,17 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::Cluster;
-use super::record::metrics::OpStats;
-use super::world::clients::OpStatus;
 use super::world::event::SimEvent;
-use crate::api::{ClientsOptions, ClientsReport, Error, OpReport, RequestOptions, Stall};
+use crate::api::workload::Workload;
+use crate::api::{ClientsOptions, ClientsReport, Error, KeyAction, OpReport, RequestOptions};
 use crate::protocol::envelope::OperationId;
 use crate::types::rng::Rng;
 use crate::types::{Key, Time, Version};
 
-/// The largest number of simulated clients.
-pub const MAX_CLIENTS: usize = 1_000;
-/// The number of keys that they share.
-const KEYS: u64 = 1_000;
 /// The least average time between two requests of all clients together.
 const PACE: Time = Time(10);
 /// The time after which a client that was refused at once tries again.
 const PAUSE_AFTER_REFUSAL: Time = Time(1_000);
-/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
-const STALL_FACTOR: u64 = 10;
-/// The lowest threshold of a stall. It is well above a read that has to ask another replica.
-const MIN_STALL: Time = Time(100_000);
 
 /// The simulated clients of a cluster.
 #[derive(Debug, Default)]
@@ -61,15 +48,11 @@ impl WorkloadState {
 /// One run of simulated clients.
 #[derive(Debug)]
 pub(super) struct SimulatedClients {
-    options: ClientsOptions,
+    workload: Workload,
     rng: Rng,
-    started: Time,
     waiting: BTreeMap<OperationId, WorkloadOp>,
     /// The number of clients that have not ended.
     active: usize,
-    writes_begun: u64,
-    reads: OpStats,
-    writes: OpStats,
     stale: u64,
     /// Takes the report, in place of [`Cluster::take_clients`].
     waiter: Option<Sender<ClientsReport>>,
@@ -88,26 +71,11 @@ struct WorkloadOp {
 impl SimulatedClients {
     /// Returns the least time between two requests of one client.
     fn pace(&self) -> Time {
-        Time(PACE.0 * self.options.clients as u64)
-    }
-
-    fn stats(&mut self, is_read: bool) -> &mut OpStats {
-        if is_read { &mut self.reads } else { &mut self.writes }
+        Time(PACE.0 * self.workload.options.clients as u64)
     }
 
     fn report(self, now: Time) -> ClientsReport {
-        let all = OpStats::sum([&self.reads, &self.writes]);
-        let median = all.report("all").p50;
-        let threshold = Time(median.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
-        let (requests, waited) = all.slower_than(threshold);
-
-        ClientsReport {
-            clients: self.options.clients,
-            took: now.since(self.started),
-            operations: vec![self.writes.report("put"), self.reads.report("get")],
-            stall: (requests > 0).then_some(Stall { requests, threshold, waited }),
-            stale: self.stale,
-        }
+        self.workload.report(now.since(self.workload.started), Some(self.stale))
     }
 }
 
@@ -115,28 +83,22 @@ impl Cluster {
     /// Starts simulated clients and returns at once. They run whenever virtual time moves.
     ///
     /// # Errors
-    /// E135 without nodes, E401 for no clients or more than [`MAX_CLIENTS`], E203 while other clients run.
+    /// E135 without nodes, E401 for no clients or more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E203 while other clients run.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
         if self.world.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
-        if !(1..=MAX_CLIENTS).contains(&options.clients) {
-            return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
-        }
+        Workload::check(options)?;
         if let Some(others) = &self.workload.running {
             return Err(Error::ClientsRunning { clients: others.active });
         }
 
         self.workload.runs += 1;
         self.workload.running = Some(SimulatedClients {
-            options,
+            workload: Workload::new(options, self.world.now),
             rng: self.world.streams.stream(&format!("clients {}", self.workload.runs)),
-            started: self.world.now,
             waiting: BTreeMap::new(),
             active: options.clients,
-            writes_begun: 0,
-            reads: OpStats::default(),
-            writes: OpStats::default(),
             stale: 0,
             waiter: None,
         });
@@ -166,7 +128,7 @@ impl Cluster {
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
             // Each client finds at its next turn that its time is over.
-            clients.options.duration = self.world.now.since(clients.started);
+            clients.workload.options.duration = self.world.now.since(clients.workload.started);
         }
     }
 
@@ -174,7 +136,7 @@ impl Cluster {
     pub(super) fn on_client_turn(&mut self) {
         let now = self.world.now;
         let Some(clients) = &mut self.workload.running else { return };
-        if now.since(clients.started) >= clients.options.duration {
+        if now.since(clients.workload.started) >= clients.workload.options.duration {
             clients.active -= 1;
             // The last client to end delivers the report.
             if let Some(mut clients) = self.workload.running.take_if(|clients| clients.active == 0) {
@@ -186,8 +148,8 @@ impl Cluster {
             return;
         }
 
-        let key = format!("client:{}", clients.rng.below(KEYS));
-        let is_read = clients.rng.unit() < clients.options.reads;
+        let (key, action) = clients.workload.draw(&mut clients.rng);
+        let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = self.world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         serving.retain(|node| !self.world.is_known_to_hang(*node));
@@ -196,24 +158,19 @@ impl Cluster {
         let node = serving.get(index).copied();
         let travel = node.map_or(Time(0), |node| self.world.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| self.world.label(node));
-        let options = RequestOptions { level: clients.options.level, via, ttl: None };
+        let options = RequestOptions { level: clients.workload.options.level, via, ttl: None };
 
-        let (due, started) = if is_read {
-            let due =
-                Key::new(&key).ok().and_then(|key| self.observers.checkers.acks.due(&key).map(|newest| (key, newest)));
-            (due, self.start_get(key.as_bytes(), &options))
-        } else {
-            clients.writes_begun += 1;
-            let value = format!("{}.{}", clients.started.0, clients.writes_begun);
-            (None, self.start_put(key.as_bytes(), value.as_bytes(), &options))
-        };
+        let key = Key::new(key);
+        let due = key.clone().ok().filter(|_| is_read);
+        let due = due.and_then(|key| self.observers.checkers.acks.due(&key).map(|newest| (key, newest)));
+        let started = key.map_err(Error::from).and_then(|key| self.start_recorded(key, action, &options));
 
         // Starting the request has borrowed the whole cluster, so the clients are looked up again.
         let Some(clients) = &mut self.workload.running else { return };
         if let Ok(id) = started {
             clients.waiting.insert(id, WorkloadOp { is_read, due, travel });
         } else {
-            clients.stats(is_read).ended(OpStatus::Failed, None);
+            clients.workload.count(is_read, &started, Time(0));
             self.world.queue.schedule(now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
         }
     }
@@ -232,9 +189,7 @@ impl Cluster {
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
 
-        let status = OpStatus::of(answer);
-        let latency = if status == OpStatus::Failed { None } else { Some(took.plus(travel)) };
-        clients.stats(is_read).ended(status, latency);
+        clients.workload.count(is_read, answer, took.plus(travel));
 
         // The way back of this request and the way there of the next take one round trip. Some time must pass, or the
         // clients would keep the clock from ever moving.
@@ -242,6 +197,7 @@ impl Cluster {
         let began = now.since(took);
         let next = after_travel.max(began.plus(clients.pace()));
         self.world.queue.schedule(next, SimEvent::ClientTurn);
+        self.record_end(id, answer);
         true
     }
 }

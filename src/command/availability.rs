@@ -16,10 +16,11 @@ pub fn alternative(command: &str) -> Option<&'static str> {
             "run kvsim in your shell to inject faults into a simulated network"
         }
         "slow" | "skew" | "disk" => "run kvsim in your shell to inject faults into simulated clocks and disks",
-        "advance" | "step" | "clock" | "goto" => "these nodes run in real time: just wait",
+        "advance" | "wait" | "step" | "clock" | "goto" => "these nodes run in real time: just wait",
         "back" => "run kvsim in your shell for a simulated cluster, which can undo",
         "save" => "open the address of a node in a browser to see the cluster",
-        "clients" | "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
+        "clients" => "run kvsim --engine kvsim, which starts its own nodes",
+        "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
         "benchmark" => "run kvsim benchmark in your shell",
         "compare" | "balance" | "durability" | "validate" => INSTEAD_OF_QUERY,
         _ => return None,

@@ -63,7 +63,7 @@ pub(super) fn fill(
 
     // Otherwise `show` would find the last key on a quorum only.
     backend.finish_writes();
-    Ok(Response::Filled { keys, took })
+    Ok(Response::Filled { keys, took, prefix: String::new() })
 }
 
 /// Puts the lines of a file in order. Holds one line in memory at a time.

@@ -26,7 +26,7 @@ pub fn execute(
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        Command::Load { path, options } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
+        Command::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         Command::Dump { path, options } => bulk::dump(backend, &path, &options),
         Command::Advance { duration } => advance(backend, duration, progress),
@@ -276,7 +276,9 @@ fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, Co
         Command::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        Command::Check { lists } => Response::Checked { report: simulator.check_invariants(), lists },
+        Command::Check { lists, judges_history: false } => {
+            Response::Checked { report: simulator.check_invariants(), lists }
+        }
         // The shell runs the following commands, which need a session or clusters of their own.
         Command::Demo { .. } => Response::Demonstrated(Vec::new()),
         Command::Benchmark { ops } => Response::Benchmarked { ops },

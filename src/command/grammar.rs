@@ -103,6 +103,8 @@ named_enum! {
         Command = "a command or a topic",
         /// `on` or `off`.
         Switch = "on or off",
+        /// The word `failover`.
+        Failover = "the word failover (to let time pass, type advance 5s)",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
         Sides = "a partition (node1; node1,node2 | node3; one way: node1 -> node2)",
         /// The faults that `heal` ends.
@@ -150,6 +152,7 @@ impl ArgKind {
             Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
             Self::EventKind => one_of(&EVENT_KINDS.map(|(kind, _)| kind)),
             Self::Switch => one_of(&["on", "off"]),
+            Self::Failover => one_of(&["failover"]),
             _ => as_typed(true),
         }
     }
@@ -170,6 +173,7 @@ impl ArgKind {
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
+            Self::Failover => vec![],
         }
     }
 }

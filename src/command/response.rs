@@ -40,8 +40,8 @@ pub enum Response {
     PutMany(Vec<KeyResult<PutResponse>>),
     /// `mget`
     GetMany(Vec<KeyResult<ReadReport>>),
-    /// `fill`, with the total duration of its puts
-    Filled { keys: u64, took: Time },
+    /// `fill`, with the total duration of its puts, and the text in front of its keys
+    Filled { keys: u64, took: Time, prefix: String },
     /// `load`, while it runs and at its end
     Loaded(LoadProgress),
     /// `where`
@@ -92,7 +92,7 @@ pub enum Response {
     Stepped { events: Vec<EventReport>, now: Time },
     /// `back`, or `goto` into the past, with the undone commands as they were typed
     WentBack { undone: Vec<String>, now: Time },
-    /// `clients`, when they start
+    /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended
     ClientsEnded(ClientsReport),
@@ -104,8 +104,8 @@ pub enum Response {
     Consistency { levels: Levels, set: bool, notes: Vec<String> },
     /// `check`. With `lists` every invariant is listed.
     Checked { report: CheckReport, lists: bool },
-    /// `kvsim check FILE`
-    Judged(Box<Verdict>),
+    /// `kvsim check FILE`, and `check` on a history that `is_own`: kvsim has recorded it
+    Judged { verdict: Box<Verdict>, is_own: bool, notes: Vec<String> },
     /// `timing`
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
@@ -166,7 +166,7 @@ impl Response {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::Checked { report, .. } => report.violations.is_empty(),
-            Response::Judged(verdict) => verdict.is_linearizable() == Some(true),
+            Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::Findings(findings) => !findings.has_failed,
             Response::Marked { solved, exercises, .. } => solved == exercises,
@@ -186,7 +186,7 @@ impl Response {
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
             Response::Removed { notes, .. } | Response::Consistency { notes, .. } => notes,
-            Response::Dumped { notes, .. } => notes,
+            Response::Dumped { notes, .. } | Response::Judged { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],

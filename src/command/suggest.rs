@@ -28,7 +28,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("restart", &["start", "boot", "up", "revive"]),
     ("partition", &["split", "cut", "isolate"]),
     ("heal", &["fix", "mend", "reset", "reconnect"]),
-    ("advance", &["wait", "sleep", "tick"]),
+    ("advance", &["sleep", "tick"]),
     ("clients", &["load-test", "workload", "stress"]),
     ("check", &["verify", "validate"]),
     ("demo", &["tutorial", "tour"]),

@@ -14,6 +14,9 @@ pub struct Verdict {
     pub done: u64,
     pub failed: u64,
     pub indeterminate: u64,
+    /// The same for the operations that are no reads.
+    pub done_writes: u64,
+    pub indeterminate_writes: u64,
     /// The number of keys.
     pub keys: u64,
     /// The keys that are not linearizable, in byte order.
@@ -54,7 +57,10 @@ impl Verdict {
 pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict {
     let count = |outcome| history.iter().filter(|operation| operation.outcome == outcome).count() as u64;
     let is_read = |operation: &&Operation| matches!(operation.action, Action::Read(_));
+    let writes = |outcome| history.iter().filter(|it| !is_read(it) && it.outcome == outcome).count() as u64;
     let mut verdict = Verdict {
+        done_writes: writes(Outcome::Done),
+        indeterminate_writes: writes(Outcome::Indeterminate),
         done: count(Outcome::Done),
         failed: count(Outcome::Failed),
         indeterminate: count(Outcome::Indeterminate),

@@ -1,5 +1,6 @@
-//! The ring, `explain` and plots as SVG, for slides and documents.
+//! The ring, `explain`, proofs and plots as SVG, for slides and documents.
 
+mod history;
 mod plots;
 
 use std::f64::consts::TAU;
@@ -9,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::command::numbers::{counted, percent, timespan};
 use crate::command::render::{is_same_loss, participants};
 use crate::types::{Time, escape};
+pub use history::violation;
 pub use plots::{findings, plot};
 
 /// Draws the ring. With a key, it also shows the way to the key's replicas, and what each of them holds.

@@ -5,7 +5,23 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::{LiveClient, NodeAddr, not_static};
 use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, WriteReport};
-use crate::types::{Key, NodeId, Time, Version};
+use crate::types::{Key, Level, NodeId, Time, Version};
+
+impl NodeRequest {
+    /// Returns a request for a key. The node waits for the replicas up to `timeout`.
+    pub fn for_key(
+        method: &'static str,
+        key: &Key,
+        body: Vec<u8>,
+        level: Level,
+        timeout: Time,
+        ttl: Option<Time>,
+    ) -> Self {
+        let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
+        let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.0);
+        NodeRequest { method, path: format!("/kv/{}?{options}", percent_encoded(key.bytes())), body }
+    }
+}
 
 impl LiveClient {
     pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
@@ -69,10 +85,8 @@ impl LiveClient {
         let is_write = method != "GET";
         let levels = self.config.levels;
         let Time(timeout) = self.config.timeout;
-        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read }).name();
-        let ttl = options.ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
-        let path = format!("/kv/{}?consistency={level}&timeout={timeout}us{ttl}", percent_encoded(key.bytes()));
-        let request = NodeRequest { method, path, body };
+        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
+        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
 
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent one.
@@ -171,7 +185,7 @@ impl LiveClient {
 }
 
 /// Returns the names in a header's comma-separated list.
-fn labels_in(header: &str) -> Vec<String> {
+pub fn labels_in(header: &str) -> Vec<String> {
     header.split(',').map(str::trim).filter(|label| !label.is_empty()).map(str::to_owned).collect()
 }
 

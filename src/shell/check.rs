@@ -5,6 +5,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use super::save::SaveTarget;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
 use crate::history::{self, Verdict};
@@ -14,7 +15,8 @@ use crate::types::clock::time::MonotonicClock;
 /// Prints the verdict on the history in a file.
 ///
 /// A file that holds no history counts as a wrong argument, so that a script can tell it from a violation.
-pub fn check_history(path: &Path, format: OutputFormat) -> Result<SessionStatus, ShellError> {
+pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> Result<SessionStatus, ShellError> {
+    let target = save.map(SaveTarget::of_page).transpose()?;
     let mut output = Printer::standard(format, false);
     let verdict = match read_and_judge(path, &mut output) {
         Ok(verdict) => verdict,
@@ -25,7 +27,10 @@ pub fn check_history(path: &Path, format: OutputFormat) -> Result<SessionStatus,
     };
 
     let status = verdict.is_linearizable().map_or(SessionStatus::Undecided, SessionStatus::of);
-    match output.answer("check", &Response::Judged(Box::new(verdict))) {
+    if let Some(target) = target {
+        output.answer_as_note(&target.write_verdict(&format!("kvsim check {}", escape::path(path)), &verdict, &[])?);
+    }
+    match output.answer("check", &Response::Judged { verdict: Box::new(verdict), is_own: false, notes: Vec::new() }) {
         // A reader that goes away, such as `head`, is not an error.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(status),

@@ -137,6 +137,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::NodeOrKey)) => names.nodes.iter().chain(&names.keys).cloned().collect(),
             (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
+            (_, Some(ArgKind::Failover)) => vec!["failover".to_owned()],
             (_, Some(ArgKind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
             (_, Some(ArgKind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),
             (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),

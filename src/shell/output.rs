@@ -87,6 +87,14 @@ impl Printer {
         Ok(())
     }
 
+    /// Prints the name of the part of the output that follows, among the answers.
+    pub(super) fn heading(&mut self, engine: &str) -> io::Result<()> {
+        match self.format {
+            OutputFormat::Text => writeln!(self.answers, "== {engine}"),
+            OutputFormat::Json => self.answers.write_all(&json::line(&serde_json::json!({ "engine": engine }))),
+        }
+    }
+
     /// Prints an answer that no command asked for, as text among the notes.
     pub(super) fn answer_as_note(&mut self, response: &Response) {
         self.write_note(&text::render(response, fitted(self.note_style)));

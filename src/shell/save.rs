@@ -3,12 +3,13 @@
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::editor;
 use super::script::file_name;
+use super::{editor, verdict};
 use crate::api::recording::{RecordedEvent, Recording};
 use crate::command::files::{is_data_dir, parent, sync_name, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response, escape};
+use crate::history::{self, HistoryFormat, RecordedHistory, Verdict};
 use crate::page::{self, FindingsPage, PageData, svg};
 
 /// A session in every form in which it can be saved.
@@ -31,9 +32,9 @@ pub struct SaveTarget {
 impl SaveTarget {
     /// Checks a name. If the file exists, `confirm` is asked a question, and `remedy` is the hint after a no.
     pub fn new(path: &Path, remedy: &'static str, confirm: impl FnOnce(&str) -> bool) -> Result<Self, CommandError> {
-        if !["html", "kvsim", "jsonl", "svg"].contains(&&*extension(path)) {
-            let endings =
-                "use the extension .html (a page), .kvsim (the commands), .jsonl (the events) or .svg (a picture)";
+        if !["html", "kvsim", "jsonl", "svg", "edn"].contains(&&*extension(path)) {
+            let endings = "use the extension .html (a page), .kvsim (the commands), .jsonl (the events), .svg (a picture) \
+                           or .edn (the history)";
             return Err(not_written(path, "unknown file extension", endings));
         }
 
@@ -55,6 +56,52 @@ impl SaveTarget {
     pub fn of_flag(path: &Path, data_dir: Option<&Path>) -> Result<SaveTarget, CommandError> {
         check_outside(path, data_dir)?;
         SaveTarget::new(path, REMOVE_IT, editor::confirm)
+    }
+
+    /// Like [`SaveTarget::of_flag`], for a result that can only be saved as a page.
+    pub fn of_page(path: &Path) -> Result<SaveTarget, CommandError> {
+        if extension(path) != "html" {
+            return Err(not_written(path, "a verdict cannot be saved in this format", "use the extension .html"));
+        }
+        SaveTarget::of_flag(path, None)
+    }
+
+    /// Refuses the formats that only a simulated session has.
+    pub fn check_for_engine(&self) -> Result<(), CommandError> {
+        if ["edn", "jsonl", "html"].contains(&&*extension(&self.path)) {
+            return Ok(());
+        }
+        let endings = "use the extension .edn or .jsonl (the history), or .html (its verdict)";
+        Err(not_written(&self.path, "a session on a real engine cannot be saved in this format", endings))
+    }
+
+    /// Returns true if the name asks for the history. On a simulated cluster, a plain `.jsonl` stands for the events.
+    pub fn is_history(&self) -> bool {
+        extension(&self.path) == "edn" || self.path.to_string_lossy().to_ascii_lowercase().ends_with(".history.jsonl")
+    }
+
+    /// Saves a history, or as a page the verdict on it.
+    pub fn write_history(&self, recorded: &RecordedHistory) -> Result<Response, CommandError> {
+        self.check_for_engine()?;
+        if recorded.operations.is_empty() {
+            return Err(not_written(&self.path, "the history is empty", "put and get some keys, or run clients"));
+        }
+        let notes = verdict::caveats(recorded);
+        let format = match &*extension(&self.path) {
+            "html" => {
+                return self.write_verdict("kvsim> check", &history::judge(&recorded.operations, &mut |_| ()), &notes);
+            }
+            "edn" => HistoryFormat::Edn,
+            _ => HistoryFormat::JsonLines,
+        };
+        let hint = format!("kvsim check {} judges it", escape::word(self.path.as_os_str().as_encoded_bytes()));
+        self.write_text(&history::write(&recorded.operations, format), &hint, notes)
+    }
+
+    /// Saves the verdict that `command` gives as a page.
+    pub fn write_verdict(&self, command: &str, verdict: &Verdict, notes: &[String]) -> Result<Response, CommandError> {
+        let page = FindingsPage::of_verdict(command, verdict, notes);
+        self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![])
     }
 
     /// Checks the `--save` of a query that was typed after `prompt`, if it has one.
@@ -85,6 +132,7 @@ impl SaveTarget {
     /// Saves a session. After an error there is no new file, and an old one is unchanged.
     pub fn write(&self, SessionExport { recordings, script, svg }: SessionExport) -> Result<Response, CommandError> {
         match &*extension(&self.path) {
+            _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),
             "jsonl" => self.write_text(&page::json_lines(&recordings), "kvsim guide page describes the events", vec![]),
             "svg" => self.write_text(&svg, "it shows the last explain, where, ring or plot", vec![]),
             "kvsim" => {

@@ -1,21 +1,24 @@
 //! A session: runs lines one after the other on a cluster, and prints the answers.
 
 mod lesson;
+mod roles;
 mod source;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use self::lesson::OpenLesson;
+use self::roles::Roles;
 use super::complete::KnownNames;
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
-use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, live};
-use crate::api::Backend;
-use crate::command::numbers::{plural, timespan};
+use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
+use crate::api::{Backend, Error};
+use crate::command::numbers::{counted, plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
+use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
 use crate::tools::calculators;
 use crate::types::Key;
@@ -63,6 +66,7 @@ pub struct LineContext<'a> {
 pub enum Subject {
     Simulated(Box<SimSession>),
     Live(Box<LiveClient>),
+    Engine(Box<EngineCluster>),
 }
 
 impl Subject {
@@ -74,7 +78,42 @@ impl Subject {
         match self {
             Subject::Simulated(simulated) => simulated.cluster.members(),
             Subject::Live(client) => client.nodes(),
+            Subject::Engine(cluster) => cluster.addresses().into_iter().map(|(name, _)| name).collect(),
         }
+    }
+
+    /// Returns the number of keys that `clear --data` would delete.
+    fn keys_to_clear(&mut self) -> Result<u64, Error> {
+        Ok(match self {
+            Subject::Simulated(simulated) => simulated.cluster.count(),
+            Subject::Live(client) => client.key_count()?.found,
+            Subject::Engine(cluster) => cluster.key_count()?.found,
+        })
+    }
+
+    /// Saves the session. Returns `None` on live nodes, where nothing is recorded.
+    fn save(&self, target: &SaveTarget) -> Option<Result<Response, CommandError>> {
+        match self {
+            Subject::Simulated(simulated) => Some(simulated.save(target)),
+            Subject::Live(_) => None,
+            Subject::Engine(cluster) => Some(target.write_history(&cluster.history())),
+        }
+    }
+
+    /// Closes the cluster. Returns a line for the user, if anything was done that they should know.
+    fn close(self, data_dir: Option<&Path>) -> Result<Option<String>, Error> {
+        Ok(match self {
+            Subject::Simulated(simulated) => {
+                let logs = plural(simulated.cluster.close()?, "log");
+                data_dir.map(|directory| format!("{logs} synced in {}", escape::path(directory)))
+            }
+            Subject::Live(_) => None,
+            Subject::Engine(cluster) => {
+                let prefix = cluster.prefix.clone();
+                let removed = cluster.close()?;
+                (removed > 0).then(|| format!("removed {} with the prefix {prefix}", counted(removed, "key")))
+            }
+        })
     }
 }
 
@@ -95,6 +134,7 @@ pub struct Session {
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
     names: KnownNames,
+    roles: Roles,
     /// The key that `ring` draws if it is given none.
     pub last_key: Option<Vec<u8>>,
     is_timing: bool,
@@ -114,6 +154,7 @@ impl Session {
             failures: 0,
             sourcing: Vec::new(),
             names: KnownNames::default(),
+            roles: Roles::default(),
             last_key: None,
             is_timing: false,
         }
@@ -124,6 +165,7 @@ impl Session {
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.set_interrupt(&interrupt),
             Subject::Live(client) => client.set_interrupt(interrupt.flag()),
+            Subject::Engine(cluster) => cluster.set_interrupt(interrupt.flag()),
         }
         self.interrupt = interrupt;
     }
@@ -144,12 +186,17 @@ impl Session {
     ///
     /// Failed commands do not make an `interactive` session fail: the user has seen them.
     pub fn end(mut self, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
+        if let Subject::Engine(cluster) = &mut self.subject {
+            // A script lets its clients finish. A user who leaves the prompt does not want to wait.
+            let report = if interactive || ran.is_err() { cluster.stop_clients() } else { cluster.finish_clients() };
+            let _ = engine::report_clients(report, &mut self.output);
+        }
         // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
-        let closed = if let Subject::Simulated(simulated) = self.subject { simulated.cluster.close() } else { Ok(0) };
-        if let (Ok(logs), Some(directory)) = (&closed, &self.data_dir) {
-            self.output.notice(&format!("{} synced in {}", plural(*logs, "log"), escape::path(directory)));
+        let closed = self.subject.close(self.data_dir.as_deref());
+        if let Ok(Some(line)) = &closed {
+            self.output.notice(line);
         }
 
         // A reader that goes away, such as `head`, ends the session quietly.
@@ -167,8 +214,8 @@ impl Session {
         if self.lesson.as_ref().is_some_and(|lesson| !lesson.own_cluster.undo.entries.is_empty()) {
             self.leave_lesson();
         }
-        if let (Some(target), Some(simulated)) = (&self.save_at_end, self.subject.simulated()) {
-            self.output.answer_as_note(&target.write(simulated.export())?);
+        if let Some(saved) = self.save_at_end.as_ref().and_then(|target| self.subject.save(target)) {
+            self.output.answer_as_note(&saved?);
         }
         Ok(())
     }
@@ -356,6 +403,7 @@ impl Session {
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
             Subject::Live(client) => client.take_notes().iter().for_each(|note| self.output.note(note)),
+            Subject::Engine(cluster) => engine::report_clients(cluster.take_clients(), &mut self.output)?,
         }
         if let Some(stopwatch) = stopwatch {
             self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
@@ -384,17 +432,19 @@ impl Session {
         mut text: String,
         origin: LineOrigin,
     ) -> Result<Option<Response>, CommandError> {
-        let Session { subject, output, interrupt, .. } = self;
+        let Session { subject, output, interrupt, roles, .. } = self;
+        roles.resolve(&mut parsed.command, subject)?;
+        // Before the user is asked to confirm it.
+        if let (Command::ClearData { .. }, Subject::Engine(cluster)) = (&parsed.command, &mut *subject) {
+            cluster.check_local()?;
+        }
         // Only the user's own lines may ask a question or read the history.
         let mut editor = if origin == LineOrigin::User { self.editor.as_mut() } else { None };
         match (&mut parsed.command, &mut editor) {
             (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
             // Without a terminal to ask on, the command refuses itself.
             (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) => {
-                let count = match subject {
-                    Subject::Simulated(simulated) => simulated.cluster.count(),
-                    Subject::Live(client) => client.key_count()?.found,
-                };
+                let count = subject.keys_to_clear()?;
                 if !editor.confirm(&format!("Delete every key ({count}) on every node? [y/N] ")) {
                     output.notice("nothing was changed");
                     return Ok(None);
@@ -403,10 +453,18 @@ impl Session {
                 // A saved script has nobody to ask, so it gets the confirmed form.
                 text = "clear --data --yes".to_owned();
             }
+            (Command::Save { path, confirmed }, _) if !matches!(subject, Subject::Live(_)) => {
+                let confirm = |question: &str| *confirmed || editor.is_some_and(|editor| editor.confirm(question));
+                let target = SaveTarget::new(path, "choose another name, or add --yes to overwrite it", confirm)?;
+                return subject.save(&target).transpose();
+            }
             _ => {}
         }
 
         let simulated = match subject {
+            Subject::Engine(cluster) => {
+                return engine::execute(cluster, parsed.spec.name, parsed.command, output).map(Some);
+            }
             Subject::Simulated(simulated) => simulated,
             Subject::Live(client) => {
                 let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
@@ -425,11 +483,6 @@ impl Session {
                 let findings = calculators::answer(&query, Some(cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
-            }
-            Command::Save { path, confirmed } => {
-                let confirm = |question: &str| confirmed || editor.is_some_and(|editor| editor.confirm(question));
-                let target = SaveTarget::new(&path, "choose another name, or add --yes to overwrite it", confirm)?;
-                target.write(simulated.export())?
             }
             _ => simulated.execute(parsed, text, output)?,
         }))

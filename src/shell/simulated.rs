@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::demo::ChapterStep;
-use super::save::SessionExport;
+use super::save::{SaveTarget, SessionExport};
 use super::undo::UndoLog;
-use super::{CtrlC, Printer};
+use super::{CtrlC, Printer, verdict};
 use crate::api::recording::RecordedEvent;
-use crate::api::{Error, OpenReport};
+use crate::api::{Error, OpenReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, text};
 use crate::command::{Command, CommandError, ParsedCommand, Response, escape};
-use crate::page::svg;
-use crate::types::{Levels, Time};
+use crate::page::{self, svg};
+use crate::types::{Level, Levels, Time};
 
 /// An open cluster that is being recorded.
 pub struct SimSession {
@@ -72,6 +72,10 @@ impl SimSession {
         let undone = match parsed.command {
             Command::Back { count } => self.undo.back(cluster, count, bar)?,
             Command::GoTo { time } if time < cluster.now() => self.undo.go_to(cluster, time, bar)?,
+            Command::Check { judges_history: true, .. } => {
+                self.script.push(&text);
+                return self.check_history(out);
+            }
             _ => return self.go_forward(parsed, &text, out),
         };
 
@@ -114,6 +118,28 @@ impl SimSession {
         answer
     }
 
+    /// Reads every key of the history from all its replicas, and judges the history.
+    pub fn check_history(&mut self, out: &mut Printer) -> Result<Response, CommandError> {
+        let keys: Vec<Vec<u8>> = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
+        // A write at level one may be on a single replica.
+        let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+        let reads = Command::GetMany { keys, options };
+        let unread = match self.undo.execute(&mut self.cluster, "check --history", reads, &mut |at| out.bar(at))? {
+            Response::GetMany(reads) => reads.iter().filter(|read| read.result.is_err()).count(),
+            _ => 0,
+        };
+        Ok(verdict::judge(&self.cluster.history().history(), unread))
+    }
+
+    /// Saves the session, or its history.
+    pub fn save(&self, target: &SaveTarget) -> Result<Response, CommandError> {
+        if target.is_history() {
+            target.write_history(&self.cluster.history().history())
+        } else {
+            target.write(self.export())
+        }
+    }
+
     /// Makes the plots of a query the picture to save.
     pub fn draw_findings(&mut self, findings: &Findings) {
         self.picture = Picture::Svg(svg::findings(findings));
@@ -147,6 +173,10 @@ impl SimSession {
             Ok(Response::Findings(findings)) => {
                 let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
                 (text::render(&rest, style), findings.plots.iter().map(svg::plot).collect())
+            }
+            Ok(Response::Judged { verdict, notes, .. }) => {
+                let (text, pictures) = page::verdict_with_pictures(verdict, notes);
+                (text.into_bytes(), pictures)
             }
             Ok(response) => (text::render(response, style), Vec::new()),
             Err(error) => (text::error(error, None, style), Vec::new()),

@@ -53,6 +53,8 @@ named_enum! {
         NodeState = "KV-E136",
         /// E137: the value is not an integer, or would overflow.
         NotANumber = "KV-E137",
+        /// E138: the key has a value that must not be overwritten.
+        KeyExists = "KV-E138",
         /// E140: a setting contradicts the data directory.
         SettingConflict = "KV-E140",
         /// E142: the session cannot go back.
@@ -69,6 +71,8 @@ named_enum! {
         Unsupported = "KV-E147",
         /// E148: the node runs in another process.
         AlreadyRunning = "KV-E148",
+        /// E149: the program of a real engine is missing, or has ended.
+        EngineFailed = "KV-E149",
         /// E199: a node has reported an error that this version does not know.
         Unknown = "KV-E199",
         /// E201: too few replicas are reachable.

@@ -116,3 +116,13 @@ fn recorded_histories_get_known_verdicts() {
     }
     assert_eq!(judged, 120);
 }
+
+#[test]
+fn saved_page_draws_the_proof() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let page = directory.path().join("proof.html");
+    let (code, ..) = check(&history(ANOMALIES), &["--save", page.to_str().expect("a name")]);
+    let page = fs::read_to_string(page).expect("the page is written");
+    assert_eq!(code, Some(1));
+    assert!(page.contains("key apple: no order of these") && page.contains("A bar reaches from a request"));
+}

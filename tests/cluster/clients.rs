@@ -112,7 +112,7 @@ fn reads_go_stale_at_one_not_quorum() {
         cluster.advance(Time(100_000));
         cluster.restart("node2").unwrap();
         cluster.advance(Time(2_000_000));
-        cluster.take_clients().unwrap().stale
+        cluster.take_clients().unwrap().stale.unwrap()
     };
     assert!(stale(Level::One) > 0);
     assert_eq!(stale(Level::Quorum), 0);
@@ -128,7 +128,7 @@ fn latency_at_one_includes_client_round_trip() {
     cluster.advance(Time(6_000_000));
     let report = cluster.take_clients().unwrap();
     assert!(report.operations.iter().all(|kind| kind.p50 >= Time(1_990)), "{report:?}");
-    assert!(report.stale > 0, "{report:?}");
+    assert!(report.stale > Some(0), "{report:?}");
 }
 
 /// Runs clients to their end.

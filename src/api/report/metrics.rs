@@ -30,8 +30,9 @@ pub struct ClientsReport {
     pub operations: Vec<OperationMetrics>,
     /// The requests that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
-    /// The number of reads that missed a write which was acknowledged before they began.
-    pub stale: u64,
+    /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
+    /// cluster knows it at once.
+    pub stale: Option<u64>,
 }
 
 /// Requests of simulated clients that took far longer than the median.

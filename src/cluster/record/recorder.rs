@@ -21,10 +21,11 @@ use super::metrics::OperationKind;
 use crate::api::recording::{
     Activity, AsText, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, TimedEvent,
 };
+use crate::api::stats::OpStatus;
 use crate::api::{Error, OpReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
-use crate::cluster::world::clients::{OpStatus, PendingClient};
+use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::event::SimEvent;
 use crate::cluster::world::observation::{Crash, LossCause, Observation};
 use crate::node::{ClientOp, NodeEvent};

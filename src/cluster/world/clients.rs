@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::World;
 use super::event::SimEvent;
-use crate::api::{Error, OperationCounts};
+use crate::api::OperationCounts;
 use crate::node::ClientRequest;
 use crate::protocol::envelope::OperationId;
 use crate::types::{Epoch, NodeId, Time};
@@ -37,34 +37,6 @@ impl PendingClients {
     /// Returns the open operations of a coordinator, with their start times.
     pub(crate) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
         self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
-    }
-}
-
-/// The outcome of a client operation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum OpStatus {
-    Ok,
-    Failed,
-    Indeterminate,
-}
-
-impl OpStatus {
-    pub(crate) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
-        match answer {
-            Ok(_) => OpStatus::Ok,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
-                OpStatus::Indeterminate
-            }
-            Err(_) => OpStatus::Failed,
-        }
-    }
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            OpStatus::Ok => "ok",
-            OpStatus::Failed => "failed",
-            OpStatus::Indeterminate => "indeterminate",
-        }
     }
 }
 

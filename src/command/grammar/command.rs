@@ -40,8 +40,8 @@ pub enum Command {
     GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
-    /// `load FILE`
-    Load { path: PathBuf, options: RequestOptions },
+    /// `load FILE [--overwrite]`. Only a cluster that kvsim has not started keeps its values unless it `overwrites`.
+    Load { path: PathBuf, options: RequestOptions, overwrites: bool },
     /// `where KEY`
     Where { key: Vec<u8>, verbose: bool },
     /// `keys [NODE]`
@@ -76,7 +76,7 @@ pub enum Command {
     Restart { id: String },
     /// A command that injects a fault, or ends one.
     Fault(FaultCommand),
-    /// `advance D`
+    /// `advance D`, and `wait failover` on a simulated cluster
     Advance { duration: Time },
     /// `clients N [--mix R/W] [--for D] [--consistency L]`
     Clients(ClientsOptions),
@@ -86,8 +86,8 @@ pub enum Command {
     Events { limit: usize, node: Option<String>, kind: Option<String> },
     /// `consistency [L] [--read L] [--write L]`: sets the default levels.
     Consistency { read: Option<Level>, write: Option<Level> },
-    /// `check [--all]`. With `lists` every invariant is listed.
-    Check { lists: bool },
+    /// `check [--all] [--history]`. With `lists` every invariant is listed.
+    Check { lists: bool, judges_history: bool },
     /// `timing on|off`
     Timing { on: bool },
     /// `step [N]`
@@ -157,6 +157,36 @@ impl Command {
             | Command::Where { key, .. } => vec![key],
             Command::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
             Command::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the names of the existing nodes that the command acts on, or sends its requests to.
+    pub fn nodes_mut(&mut self) -> Vec<&mut String> {
+        use FaultCommand as F;
+        match self {
+            Command::Kill { id, .. }
+            | Command::Restart { id }
+            | Command::Fault(F::KillAt { id, .. } | F::Pause { id } | F::Resume { id })
+            | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => vec![id],
+            Command::Fault(F::Partition { sides, .. }) => sides.iter_mut().flatten().collect(),
+            Command::RemoveNode { ids, .. } | Command::PlanRemoveNode { ids } => ids.iter_mut().collect(),
+            Command::Put { options, .. }
+            | Command::Get { options, .. }
+            | Command::Delete { options, .. }
+            | Command::Exists { options, .. }
+            | Command::PutMany { options, .. }
+            | Command::GetMany { options, .. }
+            | Command::Fill { options, .. }
+            | Command::Load { options, .. }
+            | Command::Dump { options, .. }
+            | Command::ExplainPut { options, .. }
+            | Command::ExplainGet { options, .. } => options.via.iter_mut().collect(),
+            Command::AddNode { via: node, .. }
+            | Command::Keys { node }
+            | Command::Events { node, .. }
+            | Command::Status { seen_by: node }
+            | Command::Members { seen_by: node } => node.iter_mut().collect(),
             _ => Vec::new(),
         }
     }

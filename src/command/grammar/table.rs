@@ -54,10 +54,10 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::GetMany { keys, options: args.request() })
         }),
     command(Data, "load", "write the keys in a file", &[FILE])
-        .flags(&[CONSISTENCY, VIA])
+        .flags(&[switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"), CONSISTENCY, VIA])
         .summary("Writes the keys in a file. Each line has a key, a tab and a value. Stops at the first line that fails.")
         .example("put apple 1; dump apples.tsv; load apples.tsv")
-        .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request() })),
+        .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request(), overwrites: args.has("--overwrite") })),
     command(Data, "dump", "save all keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes every key and its value to a new file, in the form that load reads.")
@@ -181,9 +181,15 @@ pub static SPECS: &[Spec] = &[
             Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
         }),
     command(Look, "check", "check that no invariant is violated", &[])
-        .flags(&[switch("--all", "lists every invariant, with the number of checks")])
-        .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write.")
-        .build(|args| Ok(Command::Check { lists: args.has("--all") })),
+        .flags(&[
+            switch("--all", "lists every invariant, with the number of checks"),
+            switch("--history", "instead reads every key once more, and judges what the clients saw: lost writes, stale reads, linearizability"),
+        ])
+        .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write. On a real engine it always judges the history.")
+        .build(|args| match (args.has("--all"), args.has("--history")) {
+            (true, true) => Err(args.bad_flag("--all", "cannot be used with --history")),
+            (lists, judges_history) => Ok(Command::Check { lists, judges_history }),
+        }),
     command(Break, "kill", "crash a node", &[NODE])
         .flags(&[
             switch("--power-loss", "its disk also loses what was not synced"),
@@ -328,9 +334,13 @@ pub static SPECS: &[Spec] = &[
         .summary("Recomputes published figures and compares them. SOURCE selects one paper: pbs, jump or copysets.")
         .example("validate copysets"),
     command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
-        .summary("Lets virtual time pass.")
+        .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")
         .build(|args| Ok(Command::Advance { duration: args.value(units::duration)? })),
+    command(Time, "wait", "wait until a failed node is replaced", &[required("failover", ArgKind::Failover)])
+        .summary("On a real engine, waits until the nodes that are up agree on a leader, or on primaries, that they can reach. A simulated key needs no failover, so there 10 s of virtual time pass. A script can name a node by its role: @leader, @primary:KEY, @replica:KEY, or @last for the node of the last kill, pause or partition.")
+        .example("kill node1; wait failover")
+        .build(|_| Ok(Command::Advance { duration: SIMULATED_FAILOVER })),
     command(Time, "step", "advance to the next event", &[OPTIONAL_COUNT])
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
@@ -347,10 +357,10 @@ pub static SPECS: &[Spec] = &[
     command(Time, "clients", "start clients that read and write in the background", &[required("N", ArgKind::Count)])
         .flags(&[
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
-            option("--for", required("D", ArgKind::Lifetime), "how long, in virtual time (1s)"),
+            option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
             CONSISTENCY,
         ])
-        .summary("Starts N simulated clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests per virtual second.")
+        .summary("Starts N clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests per virtual second.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(|args| {
             let clients = args.value(count)?;
@@ -381,7 +391,7 @@ pub static SPECS: &[Spec] = &[
         .example("history 5")
         .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
     command(Learn, "benchmark", "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
-        .summary("Measures throughput and latency on temporary clusters, for about two seconds or for OPS operations per workload.")
+        .summary("Measures throughput and latency on temporary clusters, for about two seconds or for OPS operations per workload. On a real engine it measures that cluster, with keys that it removes again.")
         .example("benchmark 2000")
         .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number) })),
     command(Learn, "demo", "watch a short tour", &[OPTIONAL_COUNT])
@@ -394,7 +404,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
     command(Session, "save", "save the session as a page or a script", &[FILE])
         .flags(&[switch("--yes", "overwrites the file without asking")])
-        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last explain, where, ring or plot.")
+        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last explain, where, ring or plot, .edn or .history.jsonl for the history of what the clients saw.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
     command(Session, "source", "run a script", &[FILE])
@@ -505,6 +515,9 @@ const fn option(name: &'static str, value: Argument, summary: &'static str) -> F
 const fn setting(name: &'static str, value: &'static str, summary: &'static str) -> Flag {
     option(name, required(value, ArgKind::Text), summary)
 }
+
+/// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
+const SIMULATED_FAILOVER: crate::types::Time = crate::types::Time(10_000_000);
 
 const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
 const BANDWIDTH: Flag = setting("--bandwidth", "RATE", "the rate at which one node can send or receive (100MB/s)");

@@ -35,6 +35,7 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::RingChange => "addnode",
         ArgKind::Operation | ArgKind::Command => "put",
         ArgKind::Switch => "OFF",
+        ArgKind::Failover => "failover",
         ArgKind::Sides => "node1|node2",
         ArgKind::Scope => "DISK",
         ArgKind::Percent => "0.5%",
@@ -54,7 +55,8 @@ fn every_command_parses_with_all_arguments() {
             for argument in (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)]) {
                 line += &format!(" {}", sample(argument.kind));
             }
-            for flag in spec.flags {
+            // `check` takes either --all or --history.
+            for flag in spec.flags.iter().filter(|flag| flag.name != "--history") {
                 line += &format!(" {}", flag.name);
                 line += &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
             }

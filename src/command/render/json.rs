@@ -21,7 +21,7 @@ use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyResult, Response};
 use crate::history::{Action, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
-use crate::types::{Level, Levels};
+use crate::types::{Level, Levels, Time, Version};
 
 /// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
@@ -92,7 +92,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
         Response::Loaded(load) => json!({ "keys": load.keys, "done": load.done, base.field(): load.took }),
-        Response::Filled { keys, took } => json!({ "keys": keys, base.field(): took }),
+        Response::Filled { keys, took, .. } => json!({ "keys": keys, base.field(): took }),
         Response::NodeKeys { node, primaries, others } => {
             merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
         }
@@ -118,12 +118,12 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Ring { ring: report, tokens, .. } => ring(report, *tokens),
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": list(nodes, node_counters) }),
-        Response::Killed { node, now } => json!({ "node": node, "virtual_us": now }),
+        Response::Killed { node, now } => merge([json!({ "node": node }), virtual_time(*now, base)]),
         Response::PowerLost { report, now } => json!({
             "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
         }),
         Response::Restarted(report) => json!({ "node": report.node, "records": report.records }),
-        Response::Faulted(report) => merge([fault(report), json!({ "virtual_us": report.now })]),
+        Response::Faulted(report) => merge([fault(report), virtual_time(report.now, base)]),
         Response::Healed(report) => json!({ "ended": faults(&report.ended), "lost": list(&report.lost, lost_write) }),
         Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
         Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
@@ -134,7 +134,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }),
         Response::ClientsEnded(report) => json!({
             "done": true, "clients": report.clients, "operations": report.operations,
-            "stall": report.stall, "stale": report.stale, "virtual_us": report.took,
+            "stall": report.stall, "stale": report.stale, base.field(): report.took,
         }),
         Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),
@@ -142,7 +142,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
         }
         Response::Checked { report, .. } => check(report),
-        Response::Judged(judged) => verdict(judged),
+        Response::Judged { verdict: judged, .. } => verdict(judged),
         Response::Timing { on } => json!({ "on": on }),
         Response::History(lines) => json!({ "lines": list(lines, |(_, line)| json!(line)) }),
         Response::Findings(findings) => findings::json(findings),
@@ -157,12 +157,18 @@ fn fields(response: &Response, base: TimeBase) -> Value {
     }
 }
 
+/// Returns the virtual time as a field, or null for nodes that run in real time.
+fn virtual_time(now: Time, base: TimeBase) -> Value {
+    optional("virtual_us", (base == TimeBase::Virtual).then_some(now))
+}
+
 /// Describes a put of `value`, or a delete.
 fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
     let WriteReport { key, replicas, acks, needed, version, hinted, took, .. } = report;
+    let version = (*version != Version::ZERO).then(|| version.to_string());
     let quorum = json!({
         "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
-        "acks": acks, "needed": needed, "version": version.to_string(), base.field(): took,
+        "acks": acks, "needed": needed, "version": version, base.field(): took,
     });
     merge([bytes("key", key), value_or_null(value), quorum, optional("hinted", hinted)])
 }
@@ -181,7 +187,7 @@ fn value_or_null(value: Option<&[u8]>) -> Value {
     value.map_or_else(|| json!({ "value": null }), |value| bytes("value", value))
 }
 
-/// Describes the verdict on a history. Its keys and values come from a text, so they are UTF-8.
+/// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement characters.
 fn verdict(verdict: &Verdict) -> Value {
     let outage = |outage: Option<Outage>| outage.map(|it| json!({ "from_us": it.from, "length_us": it.length }));
     let violation = |Violation { key, operations }: &Violation| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });

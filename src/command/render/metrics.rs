@@ -161,16 +161,16 @@ pub(super) fn clients_ended(out: &mut TextWriter, report: &ClientsReport) {
         let share = share(waited.0, report.took.0.saturating_mul(report.clients as u64));
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
-    if report.stale == 0 {
-        out.dim("no stale reads");
-    } else {
-        out.line(&format!("{} missed an acknowledged write", counted(report.stale, "stale read")));
+    match report.stale {
+        Some(0) => out.dim("no stale reads"),
+        Some(stale) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
+        None => {}
     }
 
     let per_second = sum(|op| op.ok).saturating_mul(1_000_000) / report.took.0.max(1);
     let rate = counted(per_second, "operation");
-    let took = timespan(report.took);
-    out.dim(&format!("{rate} per second for {took} virtual; latency at the client"));
+    let took = out.base.timespan(report.took);
+    out.dim(&format!("{rate} per second for {took}; latency at the client"));
 }
 
 fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {

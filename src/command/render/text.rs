@@ -61,7 +61,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::PutMany(results) => key_results(out, results, "written", put_line),
         Response::GetMany(results) => key_results(out, results, "read", get_line),
         Response::Loaded(load) => loaded(out, load),
-        Response::Filled { keys, took } => filled(out, *keys, *took),
+        Response::Filled { keys, took, prefix } => filled(out, *keys, *took, prefix),
         Response::Where { key, placement, verbose } => ring::placement(out, key, placement, *verbose),
         Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
@@ -96,7 +96,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Consistency { levels, set: true, .. } => out.line(&format!("consistency is now {levels}")),
         Response::Consistency { levels, set: false, .. } => out.line(&format!("consistency {levels}")),
         Response::Checked { report, lists } => checked(out, report, *lists),
-        Response::Judged(judged) => verdict::text(out, judged),
+        Response::Judged { verdict, is_own, .. } => verdict::text(out, verdict, *is_own),
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
@@ -188,7 +188,9 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
 /// A replica that is merely slower than the quorum is not named.
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
     let quorum = needed(report.needed, &report.replicas);
-    let mut parts = vec![format!("{verb} on {} {quorum}", report.stored_on().join(" "))];
+    let unnamed = report.needed.saturating_sub(report.acks.len());
+    let others = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
+    let mut parts = vec![format!("{verb} on {}{others} {quorum}", report.stored_on().join(" "))];
 
     let mut faulty = Vec::new();
     for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
@@ -273,9 +275,9 @@ fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, wr
     out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));
 }
 
-fn filled(out: &mut TextWriter, keys: u64, took: Time) {
-    let last = if keys > 1 { format!(" to key{keys}") } else { String::new() };
-    out.line(&format!("wrote {}: key1{last}", counted(keys, "key")));
+fn filled(out: &mut TextWriter, keys: u64, took: Time, prefix: &str) {
+    let last = if keys > 1 { format!(" to {prefix}key{keys}") } else { String::new() };
+    out.line(&format!("wrote {}: {prefix}key1{last}", counted(keys, "key")));
     out.dim(&out.base.timespan(took));
 }
 
@@ -304,7 +306,11 @@ fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) 
     let clients = counted(options.clients as u64, "client");
     let reads = percent(options.reads);
     let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
-    out.line(&format!("{clients} started: {reads} reads{level}, until virtual time {}", clock(until)));
+    let end = match out.base {
+        TimeBase::Virtual => format!("until virtual time {}", clock(until)),
+        TimeBase::Wall => format!("for {}", out.base.timespan(until)),
+    };
+    out.line(&format!("{clients} started: {reads} reads{level}, {end}"));
 }
 
 fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {

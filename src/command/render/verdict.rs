@@ -11,9 +11,11 @@ use crate::command::wrap::widest;
 use crate::history::{Action, Anomalies, Operation, Outage, Outcome, Verdict, Violation};
 use crate::types::Value;
 
-pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
+/// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
+pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
     match verdict.is_linearizable() {
+        Some(true) if *keys == 0 && is_own => out.lead("nothing to judge: the history is empty"),
         Some(true) if *done == 0 => out.lead("linearizable, but no operation succeeded"),
         Some(true) => out.lead("linearizable"),
         Some(false) => out.error(&format!("not linearizable{}", which_keys(violated, *keys))),
@@ -41,6 +43,9 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict) {
     anomalies(out, &verdict.anomalies);
     for proof in &verdict.violations {
         violation(out, proof);
+        if !is_own {
+            recording_hint(out, &proof.operations);
+        }
     }
 }
 
@@ -69,26 +74,56 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
     }
 }
 
-fn violation(out: &mut TextWriter, Violation { key, operations }: &Violation) {
-    let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
-    let claim = match operations.len() {
-        1 => "an operation found a value that nobody wrote".to_owned(),
-        count => format!("no order of these {} operations explains the values that were found", grouped(count as u64)),
-    };
-    out.row("");
-    out.lead(&format!("{key}{claim}"));
+/// The content of the diagram of a proof, in the terminal and on the page.
+pub struct ProofDiagram<'a> {
+    /// The sentence that the diagram proves.
+    pub claim: String,
+    /// The operations to draw, in the order of their starts.
+    pub rows: Vec<&'a Operation>,
+    /// Their moments, in order.
+    pub ticks: Vec<u64>,
+}
 
-    // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
-    let mut rows: Vec<&Operation> = operations.iter().rev().collect();
-    rows.sort_by_key(|operation| operation.outcome == Outcome::Indeterminate);
-    rows.truncate(MAX_ROWS);
-    rows.sort_by_key(|operation| (operation.start, operation.line));
-    diagram(out, &rows);
-    if operations.len() > MAX_ROWS {
-        out.dim(&format!("only {MAX_ROWS} of them are drawn; --format json lists all"));
+impl ProofDiagram<'_> {
+    pub fn of(Violation { key, operations }: &Violation) -> ProofDiagram<'_> {
+        let key = if key.is_some() { format!("key {}: ", shown(key)) } else { String::new() };
+        let claim = match operations.len() as u64 {
+            1 => format!("{key}an operation found a value that nobody wrote"),
+            count => {
+                format!("{key}no order of these {} operations explains the values that were found", grouped(count))
+            }
+        };
+
+        // A long proof mostly has indeterminate writes that might have helped. They are the first to be left out.
+        let mut rows: Vec<&Operation> = operations.iter().rev().collect();
+        rows.sort_by_key(|operation| operation.outcome == Outcome::Indeterminate);
+        rows.truncate(MAX_ROWS);
+        rows.sort_by_key(|operation| (operation.start, operation.line));
+
+        let mut ticks: Vec<u64> = rows.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+        ticks.sort_unstable();
+        ticks.dedup();
+        ProofDiagram { claim, rows, ticks }
     }
 
-    // These two violations are more often mistakes in the recording than in the store.
+    /// Returns the place of a moment among all, from 0.
+    pub fn column(&self, tick: u64) -> usize {
+        self.ticks.partition_point(|other| *other < tick)
+    }
+}
+
+fn violation(out: &mut TextWriter, violation: &Violation) {
+    let proof = ProofDiagram::of(violation);
+    out.row("");
+    out.lead(&proof.claim);
+    diagram(out, &proof);
+    if violation.operations.len() > MAX_ROWS {
+        out.dim(&format!("only {MAX_ROWS} of them are drawn; --format json lists all"));
+    }
+}
+
+/// Two violations are more often mistakes in the recording than in the store.
+fn recording_hint(out: &mut TextWriter, operations: &[Operation]) {
     if operations.len() == 1 {
         out.dim("hint: if the key had a value when the test began, record a write of it first");
     } else if operations.iter().any(|operation| operation.outcome == Outcome::Failed) {
@@ -97,24 +132,22 @@ fn violation(out: &mut TextWriter, Violation { key, operations }: &Violation) {
 }
 
 /// Draws a row for each operation, with a bar from its start to its end. Only the order of the moments is to scale.
-fn diagram(out: &mut TextWriter, operations: &[&Operation]) {
+fn diagram(out: &mut TextWriter, proof: &ProofDiagram) {
+    let ProofDiagram { rows: operations, ticks, .. } = proof;
     let column = |title: &str, cell: fn(&Operation) -> String| -> Vec<String> {
         std::iter::once(title.to_owned()).chain(operations.iter().copied().map(cell)).collect()
     };
     let lines = column("line", |operation| operation.line.to_string());
     let clients = column("client", |operation| operation.client.to_string());
-    let actions = column("operation", action);
+    let actions = column("operation", operation_label);
     let [line_width, client_width, action_width] = [&lines, &clients, &actions].map(widest);
 
-    let mut ticks: Vec<u64> = operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
-    ticks.sort_unstable();
-    ticks.dedup();
     let width = out.style.width.min(TEXT_WIDTH);
     let beside = width.saturating_sub(line_width + client_width + action_width + 6);
     // In a narrow window each bar gets a line of its own.
     let fits_beside = beside >= ticks.len().max(AXIS.chars().count());
     let step = (if fits_beside { beside } else { width } / ticks.len()).clamp(1, MAX_STEP);
-    let place = |tick: u64| step * ticks.partition_point(|other| *other < tick);
+    let place = |tick: u64| step * proof.column(tick);
 
     let bar = |operation: &Operation| {
         let start = place(operation.start.tick);
@@ -139,7 +172,8 @@ fn diagram(out: &mut TextWriter, operations: &[&Operation]) {
     }
 }
 
-fn action(operation: &Operation) -> String {
+/// Returns a label such as `write red (failed)`.
+pub fn operation_label(operation: &Operation) -> String {
     let action = match &operation.action {
         Action::Read(value) => format!("read {}", shown(value)),
         Action::Write(None) => "delete".to_owned(),
@@ -182,7 +216,7 @@ mod tests {
         let verdict = history::judge(&history::read(&file, &mut |_| ()).unwrap(), &mut |_| ());
 
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width: 40 });
-        text(&mut out, &verdict);
+        text(&mut out, &verdict, false);
         let printed = String::from_utf8(out.into_bytes()).unwrap();
         assert!(printed.lines().all(|line| line.chars().count() <= 40), "{printed}");
         assert!(

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::api::stats::OpStatus;
 use crate::api::{HealScope, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
 use crate::cluster::record::metrics::OperationKind;
-use crate::cluster::world::clients::OpStatus;
 use crate::cluster::world::network::Traffic;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::protocol::election::HardState;

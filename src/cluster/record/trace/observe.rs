@@ -1,10 +1,10 @@
 //! Turns observations into the events of the trace. Changing a word here changes the hash of every seed.
 
 use super::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
+use crate::api::stats::OpStatus;
 use crate::api::summary::stage_name;
 use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
-use crate::cluster::world::clients::OpStatus;
 use crate::cluster::world::observation::{ChangeKind, Crash, LossCause, Observation, Sink};
 use crate::node::{Durability, NodeEvent};
 use crate::protocol::agent::{AgentEvent, LeaderTask};

@@ -178,6 +178,7 @@ fn every_command_runs_or_is_rejected() {
         "slow",
         "step",
         "validate",
+        "wait",
     ];
     // The first open files, which no client may; the last have a test of their own.
     for spec in

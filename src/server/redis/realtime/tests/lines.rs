@@ -44,6 +44,7 @@ fn every_command_runs_or_is_rejected() {
         "step",
         "timing",
         "validate",
+        "wait",
     ];
     assert_eq!(refused, expected);
 }

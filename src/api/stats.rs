@@ -1,0 +1,98 @@
+//! The counts and latencies of client operations.
+
+use hdrhistogram::Histogram;
+
+use super::error::Error;
+use super::report::OperationMetrics;
+use crate::types::{ErrorCode, Time};
+
+/// The outcome of a client operation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OpStatus {
+    Ok,
+    Failed,
+    Indeterminate,
+}
+
+impl OpStatus {
+    pub(crate) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(Error::ReplicaDisks { .. }) => OpStatus::Indeterminate,
+            Err(error) if error.code() == ErrorCode::Timeout => OpStatus::Indeterminate,
+            Err(Error::Relayed(diagnostic)) if diagnostic.is_indeterminate => OpStatus::Indeterminate,
+            Err(_) => OpStatus::Failed,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            OpStatus::Ok => "ok",
+            OpStatus::Failed => "failed",
+            OpStatus::Indeterminate => "indeterminate",
+        }
+    }
+}
+
+/// The counts and latencies of a group of operations.
+#[derive(Debug, Default)]
+pub(crate) struct OpStats {
+    /// Indexed by [`OpStatus`].
+    pub(crate) counts: [u64; 3],
+    /// In microseconds.
+    latencies: Option<Histogram<u64>>,
+}
+
+impl OpStats {
+    /// Counts an operation, and records its latency if it has one.
+    pub(crate) fn ended(&mut self, status: OpStatus, took: Option<Time>) {
+        self.counts[status as usize] += 1;
+        if let Some(took) = took {
+            // This cannot fail: the histogram grows to fit any value.
+            let _ = self.latencies.get_or_insert_with(histogram).record(took.0);
+        }
+    }
+
+    /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
+    pub(crate) fn slower_than(&self, threshold: Time) -> (u64, Time) {
+        let Some(latencies) = &self.latencies else { return (0, Time(0)) };
+        // A bucket covers a range of values. The one that contains the threshold does not count as slow.
+        let bound = latencies.highest_equivalent(threshold.0);
+        let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
+
+        let mut count = 0;
+        let mut sum = Time(0);
+        for bucket in slow {
+            let latency = latencies.median_equivalent(bucket.value_iterated_to());
+            count += bucket.count_at_value();
+            sum = sum.plus(Time(latency.saturating_mul(bucket.count_at_value())));
+        }
+        (count, sum)
+    }
+
+    pub(crate) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
+        let mut sum = OpStats::default();
+        for part in parts {
+            sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
+            if let Some(latencies) = &part.latencies {
+                // This cannot fail: the histogram grows to fit the other one.
+                let _ = sum.latencies.get_or_insert_with(histogram).add(latencies);
+            }
+        }
+        sum
+    }
+
+    pub(crate) fn report(&self, name: &'static str) -> OperationMetrics {
+        let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
+        let [ok, failed, indeterminate] = self.counts;
+        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
+        let mean = of(&|latencies| latencies.mean() as u64);
+        let max = of(&Histogram::max);
+        OperationMetrics { name, ok, failed, indeterminate, mean, p50, p95, p99, max }
+    }
+}
+
+#[expect(clippy::expect_used, reason = "three digits are a valid precision")]
+fn histogram() -> Histogram<u64> {
+    Histogram::new(3).expect("a histogram of three digits")
+}

@@ -1,0 +1,401 @@
+//! The traits of an adapter: [`Client`] talks to a cluster, and [`Engine`] knows how to run one.
+//!
+//! A request ends in one of three ways, and the errors here keep them apart. A timeout that counted as a failure would
+//! accuse a correct store, since the write may still take effect.
+
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, Scanned};
+use crate::types::clock::time::MonotonicClock;
+use crate::types::{Key, Level, Levels, Time, Value};
+
+/// One kind of store.
+pub trait Engine: Sync {
+    /// Returns the consistency levels that the store's own clients use by default.
+    fn default_levels(&self) -> Levels;
+
+    /// Refuses a request that the store cannot carry out.
+    fn check(&self, _request: &Request) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns a client. Clients with different numbers prefer different nodes, where the store leaves a choice.
+    fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client>;
+
+    /// Returns the numbers of nodes and of replicas in a new cluster, given those that the user has asked for.
+    fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error>;
+
+    /// Prepares the directory of a node. Returns the command that starts it, now and after each kill.
+    fn prepare(&self, launch: &Launch) -> io::Result<Command>;
+
+    /// Returns the advice for a user who lacks the program.
+    fn how_to_install(&self) -> &'static str;
+
+    /// Returns byte strings by which a proxy knows the connections that `node` opens to other nodes.
+    fn marks(&self, node: &Site) -> Vec<String>;
+
+    /// Makes one cluster of the first nodes, which have been started.
+    fn form(&self, _nodes: &[Site], _replicas: usize, _retry: &Retry) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Announces a new node to the `members`, before it is started.
+    fn before_join(&self, _node: &Site, _members: &[Site], _retry: &Retry) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Gives a new node its share of the keys, after it is started.
+    fn after_join(&self, _node: &Site, _members: &[Site], _retry: &Retry) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Hands the keys of a node to the `others`, which are running, and makes them forget it.
+    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error>;
+}
+
+/// The connections of one client. Each method blocks until it has an answer, or until a timeout.
+pub trait Client: Send {
+    /// Carries out a request. It must not be sent again once it may have had an effect.
+    fn call(&mut self, request: &Request) -> Result<Answer, Error>;
+
+    /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters, digits and colons.
+    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
+
+    /// Asks one node about itself and its cluster.
+    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
+}
+
+/// A request for one key.
+pub struct Request<'a> {
+    pub key: &'a Key,
+    pub action: &'a KeyAction,
+    pub level: Level,
+    /// The node to ask; `None` lets the client choose.
+    pub via: Option<Endpoint>,
+    pub ttl: Option<Time>,
+    /// True for a put that must change nothing if the key has a value.
+    pub only_if_absent: bool,
+}
+
+impl Request<'_> {
+    pub fn is_write(&self) -> bool {
+        !matches!(self.action, KeyAction::Get)
+    }
+}
+
+/// The answer to a successful [`Request`].
+#[derive(Debug, Default)]
+pub struct Answer {
+    /// The value that a get has found.
+    pub value: Option<Value>,
+    /// True if a delete, or a put `only_if_absent`, has found a value.
+    pub existed: bool,
+    /// The replicas of the key.
+    pub replicas: Vec<String>,
+    /// The replicas that are known to have answered. Most stores name only the node that was asked.
+    pub acks: Vec<String>,
+    /// The number of replicas that had to answer.
+    pub needed: usize,
+}
+
+/// A node's report on itself and its cluster.
+pub struct NodeView {
+    pub version: String,
+    /// The store's word for the node: `leader`, `primary`, `replica` and so on.
+    pub role: &'static str,
+    /// The number of keys that it holds.
+    pub keys: u64,
+    /// The bytes that it uses for them, by the store's own measure.
+    pub bytes: u64,
+    /// True if it serves requests, and follows its leader or its primary.
+    pub is_ready: bool,
+    /// All nodes that it knows.
+    pub members: Vec<Endpoint>,
+    /// The nodes that it sends no requests, because it believes that they have failed.
+    pub suspected: Vec<String>,
+    /// The leader, if the store elects one.
+    pub leader: Option<String>,
+    /// The groups of nodes in which one leads. That one comes first, and the others are sorted.
+    pub groups: Vec<Vec<String>>,
+    pub placement: Placement,
+}
+
+/// Returns the replicas of a key, with its primary first.
+pub type Placement = Box<dyn Fn(&Key) -> Vec<String> + Send>;
+
+/// A node as clients know it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Endpoint {
+    pub name: String,
+    /// `HOST:PORT`
+    pub address: String,
+}
+
+/// The settings that all clients of a cluster share.
+pub struct Access {
+    /// The nodes. They change when one joins or leaves.
+    pub endpoints: Mutex<Vec<Endpoint>>,
+    pub timeout: Time,
+    pub user: Option<String>,
+    pub password: Option<String>,
+    pub uses_tls: bool,
+}
+
+impl Access {
+    /// Returns the access to no nodes yet, without a password.
+    pub fn new(timeout: Time) -> Access {
+        Access { endpoints: Mutex::new(Vec::new()), timeout, user: None, password: None, uses_tls: false }
+    }
+
+    pub fn endpoints(&self) -> Vec<Endpoint> {
+        locked(&self.endpoints).clone()
+    }
+
+    /// Returns the nodes in turn, beginning with the one at index `first`.
+    pub fn endpoints_from(&self, first: usize) -> Vec<Endpoint> {
+        let mut endpoints = self.endpoints();
+        let first = first.checked_rem(endpoints.len()).unwrap_or(0);
+        endpoints.rotate_left(first);
+        endpoints
+    }
+
+    /// Returns the node at an address. An unknown node is named after it.
+    pub fn endpoint_at(&self, address: &str) -> Endpoint {
+        let known = locked(&self.endpoints).iter().find(|endpoint| endpoint.address == address).cloned();
+        known.unwrap_or_else(|| Endpoint { name: address.to_owned(), address: address.to_owned() })
+    }
+
+    pub fn timeout(&self) -> Duration {
+        Duration::from_micros(self.timeout.0)
+    }
+}
+
+/// A connection, with or without TLS.
+pub trait Socket: Read + Write + Send {
+    fn tcp(&self) -> &TcpStream;
+}
+
+impl Socket for TcpStream {
+    fn tcp(&self) -> &TcpStream {
+        self
+    }
+}
+
+/// The name, the ports and the directory of a node on this machine.
+#[derive(Clone, Debug)]
+pub struct Site {
+    pub name: String,
+    pub client: Port,
+    /// The port for other nodes, if the store has a second one.
+    pub peer: Port,
+    pub directory: PathBuf,
+}
+
+/// A port of a node on 127.0.0.1, and that of the proxy in front of it.
+#[derive(Clone, Copy, Debug)]
+pub struct Port {
+    /// The node listens here.
+    pub own: u16,
+    /// The node tells all others to connect here.
+    pub advertised: u16,
+}
+
+impl Site {
+    /// Returns the node as clients know it: behind its proxy.
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint { name: self.name.clone(), address: format!("127.0.0.1:{}", self.client.advertised) }
+    }
+}
+
+/// The circumstances in which a node is started for the first time.
+pub struct Launch<'a> {
+    pub node: &'a Site,
+    /// All nodes, this one included.
+    pub members: &'a [Site],
+    /// True if the other members are a running cluster already.
+    pub is_joining: bool,
+    pub replicas: usize,
+    /// The user's settings for the store, by name.
+    pub settings: &'a [(String, String)],
+}
+
+/// Repeats the steps of an operator that must wait for the cluster.
+#[derive(Clone, Default)]
+pub struct Retry {
+    /// Set by Ctrl-C.
+    pub interrupt: Arc<AtomicBool>,
+}
+
+impl Retry {
+    pub fn is_interrupted(&self) -> bool {
+        self.interrupt.load(Ordering::Relaxed)
+    }
+
+    /// Calls `step` until it succeeds. Returns its last error after a minute, after Ctrl-C, or if trying cannot help.
+    pub fn until<T>(&self, mut step: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+        let clock = MonotonicClock::start();
+        loop {
+            match step() {
+                Err(error) if [ErrorCode::EngineFailed, ErrorCode::Unsupported].contains(&error.code()) => {
+                    return Err(error);
+                }
+                Err(_) if clock.now() < MAX_WAIT && !self.is_interrupted() => self.pause(),
+                result => return result,
+            }
+        }
+    }
+
+    /// Waits a moment.
+    #[expect(clippy::disallowed_methods, reason = "only asking again can find out when another program is ready")]
+    pub fn pause(&self) {
+        thread::sleep(RETRY_DELAY);
+    }
+}
+
+/// Locks a mutex, even if a client has panicked with it.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns an error with a code, a message and a hint. It rules out an effect.
+pub fn error(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Error {
+    Error::Relayed(Diagnostic::new(code, message).hint(hint))
+}
+
+/// Returns E145: the request was not sent.
+pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
+    let message = format!("cannot connect to {}: {why}", node.name);
+    error(ErrorCode::NoAnswer, message, "check that the node is running, or wait for a failover (wait failover)")
+}
+
+/// Returns E203: the node has answered that it does not carry the request out.
+pub fn refused(node: &Endpoint, why: impl Display) -> Error {
+    let message = format!("{} refuses: {why}", node.name);
+    error(ErrorCode::Unavailable, message, "if nodes are down or cut off: heal, restart them or wait failover")
+}
+
+/// Returns E122: the node does not accept this user.
+pub fn denied(node: &Endpoint, why: impl Display) -> Error {
+    let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the rights for this";
+    error(ErrorCode::AccessDenied, format!("{} denies access: {why}", node.name), hint)
+}
+
+/// Returns E202: the request was sent, and its outcome is unknown.
+pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error {
+    let (effect, hint) = match is_write {
+        true => (": the write may or may not take effect", "heal, restart nodes or wait failover; then read the key"),
+        false => ("", "heal, restart nodes or wait failover; then try again"),
+    };
+    let diagnostic = Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);
+    Error::Relayed(Diagnostic { is_indeterminate: is_write, ..diagnostic })
+}
+
+/// Returns E147: the store cannot do this.
+pub fn unsupported(message: impl Into<String>, hint: &str) -> Error {
+    error(ErrorCode::Unsupported, message, hint)
+}
+
+/// Describes the failure of a connection in plain words.
+pub fn describe(failure: &io::Error) -> String {
+    match failure.kind() {
+        // On Unix, the timeout of a socket is reported as `WouldBlock`.
+        ErrorKind::TimedOut | ErrorKind::WouldBlock => TOO_LATE.to_owned(),
+        ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
+            "the connection was closed".to_owned()
+        }
+        _ => failure.to_string(),
+    }
+}
+
+/// Returns the error for an HTTP request without a response.
+pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Error {
+    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
+    match failure {
+        Io(io) if io.kind() == ErrorKind::ConnectionRefused => unreachable(node, describe(io)),
+        HostNotFound | ConnectionFailed | BadUri(_) => unreachable(node, failure),
+        Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => unreachable(node, TOO_LATE),
+        Timeout(_) => unconfirmed(node, TOO_LATE, is_write),
+        Io(io) => unconfirmed(node, describe(io), is_write),
+        _ => unconfirmed(node, failure, is_write),
+    }
+}
+
+/// The node that a client asks, in a store where any node takes any request.
+///
+/// A client stays with one node until a request fails there, as the clients of etcd do.
+pub struct PreferredNode(pub usize);
+
+impl PreferredNode {
+    /// Sends a request to the node `via`, or else to the preferred one. It goes on to the next only if nothing was sent.
+    pub fn send<T>(
+        &mut self,
+        access: &Access,
+        via: Option<&Endpoint>,
+        mut send: impl FnMut(&Endpoint) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if let Some(node) = via {
+            return send(node);
+        }
+        let mut result = Err(Error::NoNodes);
+        for node in access.endpoints_from(self.0) {
+            result = send(&node);
+            let Err(error) = &result else { break };
+            self.0 += 1;
+            if error.code() != ErrorCode::NoAnswer {
+                break;
+            }
+        }
+        result
+    }
+}
+
+/// Returns the group in which `leader` leads the other `members`, or none without a leader.
+pub fn one_group(leader: Option<&String>, members: &[Endpoint]) -> Vec<Vec<String>> {
+    let Some(leader) = leader else { return Vec::new() };
+    let mut names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
+    names.sort_by_key(|name| (name != leader, name.clone()));
+    vec![names]
+}
+
+/// The timeout of one step of an operator.
+pub const ADMIN_TIMEOUT: Time = Time(5_000_000);
+/// The longest wait for a cluster. A failover of Valkey with its own default settings takes about 20 s.
+pub const MAX_WAIT: Time = Time(60_000_000);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const TOO_LATE: &str = "no answer in time";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the nodes that two requests were sent to, if `a` fails as `failure` says.
+    fn asked(failure: fn(&Endpoint) -> Error) -> String {
+        let access = Access::new(Time::SECOND);
+        *locked(&access.endpoints) = ["a", "b"].map(|name| Endpoint { name: name.into(), address: name.into() }).into();
+        let mut preferred = PreferredNode(0);
+        let mut asked = String::new();
+        for _ in 0..2 {
+            let _ = preferred.send(&access, None, |node| {
+                asked += &node.name;
+                if node.name == "a" { Err(failure(node)) } else { Ok(()) }
+            });
+            asked += ";";
+        }
+        asked
+    }
+
+    #[test]
+    fn only_unsent_request_goes_to_next_node() {
+        assert_eq!(asked(|node| unreachable(node, "down")), "ab;b;");
+        assert_eq!(asked(|node| unconfirmed(node, "late", true)), "a;b;");
+    }
+}

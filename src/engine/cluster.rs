@@ -1,0 +1,653 @@
+//! [`EngineCluster`]: a real cluster as a backend.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread;
+
+use super::adapter::{
+    Access, Client, Endpoint, Engine, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
+};
+use super::local::LocalCluster;
+use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
+use super::{EngineKind, EngineUrl};
+use crate::api::workload::Workload;
+use crate::api::{
+    AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, OpReport, RequestOptions, Scanned,
+};
+use crate::history::{HistoryRecorder, RecordedHistory};
+use crate::ring::{Member, Ring};
+use crate::types::clock::boot_id;
+use crate::types::clock::time::MonotonicClock;
+use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, Value, check_label};
+
+/// The settings of a cluster. Where one is `None`, the engine's own default counts.
+#[derive(Clone, Debug, Default)]
+pub struct EngineSettings {
+    pub nodes: Option<usize>,
+    pub replicas: Option<usize>,
+    pub read: Option<Level>,
+    pub write: Option<Level>,
+    /// The time for which a client waits for an answer.
+    pub timeout: Time,
+    /// Settings of the engine's own program, by name.
+    pub options: Vec<(String, String)>,
+}
+
+/// The way in which puts treat a cluster that somebody else runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PutMode {
+    /// As they are typed.
+    Plain,
+    /// The keys get the [session's prefix](EngineCluster::prefix).
+    Scratch,
+    /// A key that has another value is an error.
+    KeepExisting,
+}
+
+/// The state of a node.
+#[derive(Clone, Debug)]
+pub struct EngineNode {
+    pub name: String,
+    pub address: String,
+    /// `up`, `down`, `paused`, `cut off` or `no answer`.
+    pub state: &'static str,
+    /// Its role, the number of its keys and the bytes that it uses, if it has answered.
+    pub report: Option<(&'static str, u64, u64)>,
+}
+
+/// The keys that were copied when a node joined or left.
+#[derive(Clone, Copy, Debug)]
+pub struct Movement {
+    /// The number of all keys.
+    pub keys: u64,
+    /// The keys that got a new replica.
+    pub moved: u64,
+    /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
+    pub on_ring: u64,
+    pub replicas: usize,
+}
+
+/// A cluster of a real store, with the history of the requests that it was sent.
+pub struct EngineCluster {
+    pub kind: EngineKind,
+    /// The version that its nodes report.
+    pub version: String,
+    pub put_mode: PutMode,
+    /// The text in front of the keys that kvsim makes up. It is empty if kvsim has started the cluster.
+    pub prefix: String,
+    is_prefix_used: bool,
+    engine: &'static dyn Engine,
+    access: Arc<Access>,
+    client: Box<dyn Client>,
+    levels: Levels,
+    history: Arc<SharedHistory>,
+    retry: Retry,
+    /// Dropped before `local`, so that the clients end while their nodes still answer.
+    clients: Option<BackgroundClients>,
+    local: Option<LocalCluster>,
+}
+
+impl EngineCluster {
+    /// Starts a cluster on this machine, and waits until it serves. Dropping it ends its processes and removes its files.
+    pub fn start(kind: EngineKind, settings: &EngineSettings) -> Result<EngineCluster, Error> {
+        let mut cluster = EngineCluster::new(kind, Access::new(settings.timeout), settings)?;
+        let (nodes, replicas) = cluster.engine.size(settings.nodes, settings.replicas)?;
+        check_size(nodes)?;
+        let local =
+            cluster.local.insert(LocalCluster::start(cluster.engine, (nodes, replicas), settings.options.clone())?);
+        let sites = local.sites();
+        cluster.update_endpoints();
+
+        for site in &sites {
+            cluster.wait_for_answer(site, &sites)?;
+        }
+        cluster.engine.form(&sites, replicas, &cluster.retry)?;
+        cluster.wait_until_settled()?;
+        Ok(cluster)
+    }
+
+    /// Connects to a running cluster, and finds its other nodes. `login` is a user, if any, and a password.
+    pub fn connect(
+        url: &EngineUrl,
+        login: (Option<String>, Option<String>),
+        settings: &EngineSettings,
+    ) -> Result<EngineCluster, Error> {
+        let (user, password) = login;
+        let access = Access { user, password, uses_tls: url.uses_tls, ..Access::new(settings.timeout) };
+        let mut cluster = EngineCluster::new(url.kind, access, settings)?;
+        let view =
+            cluster.client.view(&cluster.access.endpoint_at(&url.address)).map_err(|failure| match failure.code() {
+                ErrorCode::AccessDenied => failure,
+                _ if failure.diagnostic().message.contains("certificate") => {
+                    let hint =
+                        "use the host that its certificate names, and set SSL_CERT_FILE to that of its authority";
+                    Error::Relayed(failure.diagnostic().hint(hint))
+                }
+                _ => Error::Relayed(failure.diagnostic().hint("check the URL, and that the server is running")),
+            })?;
+        *locked(&cluster.access.endpoints) = view.members;
+        cluster.version = view.version;
+        cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
+        Ok(cluster)
+    }
+
+    fn new(kind: EngineKind, access: Access, settings: &EngineSettings) -> Result<EngineCluster, Error> {
+        let engine = kind.adapter();
+        let access = Arc::new(access);
+        let usual = engine.default_levels();
+        let levels = Levels { read: settings.read.unwrap_or(usual.read), write: settings.write.unwrap_or(usual.write) };
+        let cluster = EngineCluster {
+            kind,
+            version: String::new(),
+            put_mode: PutMode::Plain,
+            prefix: String::new(),
+            is_prefix_used: false,
+            engine,
+            client: engine.client(Arc::clone(&access), 0),
+            access,
+            levels,
+            history: SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES)),
+            retry: Retry::default(),
+            clients: None,
+            local: None,
+        };
+        cluster.check_levels(Some(levels.read), Some(levels.write))?;
+        Ok(cluster)
+    }
+
+    /// Ends the clients, and removes the keys with the session's prefix. Returns their number.
+    pub fn close(mut self) -> Result<u64, Error> {
+        self.clients = None;
+        if !self.is_prefix_used {
+            return Ok(0);
+        }
+        // The Ctrl-C that has ended the session must not keep it from cleaning up.
+        self.retry = Retry::default();
+        let prefix = self.prefix.clone();
+        self.delete_all(&prefix).map_err(|failure| {
+            let diagnostic = failure.diagnostic().hint(format!("delete the keys that begin with {prefix} yourself"));
+            Error::Relayed(diagnostic.context("kvsim's own keys were not removed"))
+        })
+    }
+
+    /// Sets the flag that stops the running command.
+    pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
+        self.retry = Retry { interrupt };
+    }
+
+    /// Returns the name and the address of each node.
+    pub fn addresses(&self) -> Vec<(String, String)> {
+        self.access.endpoints().into_iter().map(|node| (node.name, node.address)).collect()
+    }
+
+    /// Returns the directory of the nodes, if kvsim has started them.
+    pub fn directory(&self) -> Option<&Path> {
+        self.local.as_ref().map(LocalCluster::directory)
+    }
+
+    /// Refuses consistency levels that the engine does not have.
+    pub fn check_levels(&self, read: Option<Level>, write: Option<Level>) -> Result<(), Error> {
+        let key = &Key::new("any")?;
+        for (action, level) in [(&KeyAction::Get, read), (&KeyAction::Delete, write)] {
+            if let Some(level) = level {
+                self.engine.check(&Request { key, action, level, via: None, ttl: None, only_if_absent: false })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a command that would harm a cluster which somebody else runs.
+    pub fn check_local(&mut self) -> Result<(), Error> {
+        self.local().map(drop)
+    }
+
+    fn local(&mut self) -> Result<&mut LocalCluster, Error> {
+        self.local.as_mut().ok_or_else(|| {
+            let message = "kvsim does not break, resize or clear a cluster that it has not started";
+            unsupported(message, &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()))
+        })
+    }
+
+    fn update_endpoints(&self) {
+        *locked(&self.access.endpoints) =
+            self.local.iter().flat_map(LocalCluster::sites).map(|it| it.endpoint()).collect();
+    }
+
+    /// Asks all nodes at once, but none that is known to be down or paused.
+    fn views(&mut self) -> Vec<(EngineNode, Option<NodeView>)> {
+        let endpoints = self.access.endpoints();
+        let states: Vec<&str> =
+            endpoints.iter().map(|node| self.local.as_mut().map_or("up", |local| local.state(&node.name))).collect();
+        let (engine, access) = (self.engine, &self.access);
+        let ask = |node: &Endpoint, state: &'static str| {
+            let can_answer = ["up", "cut off"].contains(&state);
+            let view = can_answer.then(|| engine.client(Arc::clone(access), 0).view(node).ok()).flatten();
+            let state = if can_answer && view.is_none() { "no answer" } else { state };
+            let report = view.as_ref().map(|view| (view.role, view.keys, view.bytes));
+            (EngineNode { name: node.name.clone(), address: node.address.clone(), state, report }, view)
+        };
+        thread::scope(|scope| {
+            let threads = endpoints.iter().zip(states).map(|(node, state)| scope.spawn(move || ask(node, state)));
+            Vec::from_iter(threads).into_iter().filter_map(|thread| thread.join().ok()).collect()
+        })
+    }
+
+    /// Returns the view of a node that is in touch with the others, if there is one, and else any.
+    fn best_view(&mut self) -> Result<NodeView, Error> {
+        let views = self.views().into_iter().filter_map(|(node, view)| Some((node.state != "up", view?)));
+        let best = views.min_by_key(|(is_cut_off, view)| (*is_cut_off, !view.is_ready));
+        best.map(|(_, view)| view).ok_or_else(|| error(ErrorCode::NoAnswer, "no node answers", "bring the nodes back"))
+    }
+
+    pub fn nodes(&mut self) -> Vec<EngineNode> {
+        self.views().into_iter().map(|(node, _)| node).collect()
+    }
+
+    /// Returns the replicas of a key, with its primary first.
+    pub fn replicas(&mut self, key: &[u8]) -> Result<Vec<String>, Error> {
+        Ok((self.best_view()?.placement)(&Key::new(key)?))
+    }
+
+    pub fn leader(&mut self) -> Result<String, Error> {
+        if matches!(self.kind, EngineKind::Valkey | EngineKind::Redis) {
+            let message = format!("{} has no leader, but a primary for each key", self.kind.name());
+            return Err(unsupported(message, "where KEY shows it, and @primary:KEY names it"));
+        }
+        self.best_view()?.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
+    }
+
+    /// Waits until the nodes that are up agree on leaders or primaries which are up too. Returns these, and the time.
+    pub fn wait_until_settled(&mut self) -> Result<(Vec<String>, Time), Error> {
+        let clock = MonotonicClock::start();
+        let heads = self.retry.clone().until(|| self.settled_heads())?;
+        // The prompt's client forgets what it has learned about the nodes.
+        self.client = self.engine.client(Arc::clone(&self.access), self.first_up());
+        Ok((heads, clock.now()))
+    }
+
+    fn first_up(&mut self) -> usize {
+        let Some(local) = &mut self.local else { return 0 };
+        local.sites().iter().position(|site| local.state(&site.name) == "up").unwrap_or(0)
+    }
+
+    fn settled_heads(&mut self) -> Result<Vec<String>, Error> {
+        let unsettled = |why: String| {
+            let hint = "a failover needs a majority, and a replica that is up: heal, or restart nodes";
+            Err(error(ErrorCode::NoLeader, format!("the cluster has not settled: {why}"), hint))
+        };
+        let all = self.views();
+        let mut up = Vec::new();
+        for (node, view) in &all {
+            match view {
+                Some(view) if node.state == "up" => up.push((&node.name, view)),
+                None if node.state == "no answer" && self.local.is_some() => {
+                    return unsettled(format!("{} does not answer", node.name));
+                }
+                _ => {}
+            }
+        }
+
+        let Some((_, first)) = up.first() else { return unsettled("no node reaches a majority".to_owned()) };
+        let heads: Vec<String> = first.groups.iter().map(|group| group[0].clone()).collect();
+        if let Some(head) = heads.iter().find(|head| up.iter().all(|(name, _)| name != head)) {
+            return unsettled(format!("no node has replaced {head}"));
+        }
+        let knows_all = |view: &NodeView| self.local.is_none() || view.members.len() == all.len();
+        let replicates = |name: &String, view: &NodeView| view.role != "replica" || view.groups.concat().contains(name);
+        let lags = |(name, view): &&(&String, &NodeView)| {
+            !(view.is_ready && view.groups == first.groups && knows_all(view) && replicates(name, view))
+        };
+        if let Some((name, _)) = up.iter().find(lags) {
+            return unsettled(format!("{name} is not ready"));
+        }
+        if let Some((name, _)) = up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name))) {
+            return unsettled(format!("{name} is still believed to be down"));
+        }
+        self.version.clone_from(&first.version);
+        Ok(heads)
+    }
+
+    /// Waits until `node` answers. Fails at once if one of the `started` nodes has ended.
+    fn wait_for_answer(&mut self, node: &Site, started: &[Site]) -> Result<(), Error> {
+        self.retry.clone().until(|| {
+            started.iter().try_for_each(|site| self.local()?.check_running(site))?;
+            self.client.view(&node.endpoint()).map(drop)
+        })
+    }
+
+    /// Starts a node that is down. Returns false if it runs, but does not answer yet.
+    pub fn restart(&mut self, name: &str) -> Result<bool, Error> {
+        let local = self.local()?;
+        local.restart(name)?;
+        let site = local.sites().swap_remove(local.index(name)?);
+
+        // A member of etcd answers only once it has reached a majority, which may have to be restarted next.
+        let clock = MonotonicClock::start();
+        while clock.now() < MAX_RESTART && !self.retry.is_interrupted() {
+            self.local()?.check_running(&site)?;
+            if self.client.view(&site.endpoint()).is_ok() {
+                return Ok(true);
+            }
+            self.retry.pause();
+        }
+        Ok(false)
+    }
+
+    /// Adds a node, and waits until it has its keys.
+    pub fn add_node(&mut self, name: &str) -> Result<Movement, Error> {
+        check_label(name)?;
+        let members = self.local()?.sites();
+        if members.iter().any(|site| site.name.eq_ignore_ascii_case(name)) {
+            return Err(Error::NodeExists { label: name.to_owned() });
+        }
+        check_size(members.len() + 1)?;
+        let before = self.prepare_change(&members)?;
+
+        let site = self.local()?.new_site(name)?;
+        if let Err(failure) = self.engine.before_join(&site, &members, &self.retry) {
+            self.local()?.discard(name);
+            return Err(failure);
+        }
+        let joined = self.join(&site, &members);
+        joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
+        self.movement(&members, &before)
+    }
+
+    fn join(&mut self, site: &Site, members: &[Site]) -> Result<(), Error> {
+        let new = std::slice::from_ref(site);
+        let started = self.local()?.add(site, &[members, new].concat(), true);
+        self.update_endpoints();
+        started?;
+        let (engine, retry) = (self.engine, self.retry.clone());
+        engine
+            .after_join(site, members, &retry)
+            .or_else(|failure| self.local()?.check_running(site).and(Err(failure)))?;
+        self.wait_until_settled().map(drop)
+    }
+
+    /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
+    pub fn remove_node(&mut self, name: &str, force: bool) -> Result<Movement, Error> {
+        let local = self.local()?;
+        let members = local.sites();
+        let mut others = members.clone();
+        let site = others.remove(local.index(name)?);
+        let is_down = local.state(name) == "down";
+        if is_down && !force {
+            return Err(Error::LeavingNodeDown { label: name.to_owned() });
+        }
+        if others.is_empty() {
+            return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), "add another node first"));
+        }
+        let before = self.prepare_change(if is_down { &others } else { &members })?;
+
+        self.engine.remove(&site, is_down, &others, &self.retry).map_err(|failure| match failure.code() {
+            ErrorCode::Unsupported | ErrorCode::NodeState => failure,
+            _ => unfinished(&failure, format!("repeat removenode {name}")),
+        })?;
+        self.local()?.discard(name);
+        self.update_endpoints();
+        self.wait_until_settled()?;
+        self.movement(&members, &before)
+    }
+
+    /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
+    fn prepare_change(&mut self, needed: &[Site]) -> Result<Placement, Error> {
+        let local = self.local()?;
+        if let Some(fault) = local.faults.iter().find(|fault| !matches!(fault, crate::api::Fault::Latency(_))) {
+            return Err(error(ErrorCode::NodeState, format!("a fault is on: {fault}"), "heal it first"));
+        }
+        if let Some(site) = needed.iter().find(|site| local.state(&site.name) == "down") {
+            return Err(Error::NodeDown { label: site.name.clone() });
+        }
+        Ok(self.best_view()?.placement)
+    }
+
+    fn movement(&mut self, members_before: &[Site], before: &Placement) -> Result<Movement, Error> {
+        let after = self.best_view()?.placement;
+        let local = self.local()?;
+        let replicas = local.replicas.min(MAX_COPIES);
+        let ring = |sites: &[Site]| {
+            let vnodes = ClusterSettings::default().vnodes;
+            // No two nodes have the same port, so it can serve as a node's number on both rings.
+            let member =
+                |site: &Site| Member { id: NodeId(site.client.own.into()), label: (*site.name).into(), vnodes };
+            Ring::new(&Vec::from_iter(sites.iter().map(member)), replicas as u8)
+        };
+        let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
+
+        let mut movement = Movement { keys: 0, moved: 0, on_ring: 0, replicas };
+        for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
+            let had = BTreeSet::from_iter(before(&key));
+            movement.keys += 1;
+            movement.moved += u64::from(after(&key).iter().any(|node| !had.contains(node)));
+            movement.on_ring +=
+                u64::from(!new_ring.owners(key.token()).without(old_ring.owners(key.token())).is_empty());
+        }
+        Ok(movement)
+    }
+
+    /// Lets time pass, and calls `progress` with the time so far. Returns false after Ctrl-C.
+    pub fn wait(&self, duration: Time, progress: &mut dyn FnMut(Time)) -> bool {
+        let clock = MonotonicClock::start();
+        while clock.now() < duration && !self.retry.is_interrupted() {
+            progress(clock.now());
+            self.retry.pause();
+        }
+        !self.retry.is_interrupted()
+    }
+
+    /// Starts clients that work while the next commands run.
+    pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
+        let plan = self.plan(options, Arc::clone(&self.history), "", u64::MAX)?;
+        self.clients = Some(BackgroundClients::start(plan)?);
+        Ok(())
+    }
+
+    fn plan(
+        &mut self,
+        options: ClientsOptions,
+        history: Arc<SharedHistory>,
+        prefix: &str,
+        max_requests: u64,
+    ) -> Result<ClientsPlan, Error> {
+        Workload::check(options)?;
+        // Each client may have a connection to each node, and each connection through a proxy takes three descriptors.
+        if options.clients > MAX_CLIENTS {
+            return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
+        }
+        if let Some(others) = &self.clients {
+            let message = format!("busy: {} clients are running", others.count());
+            return Err(error(ErrorCode::Unavailable, message, "check waits until they have finished"));
+        }
+        let level_if = |is_used: bool| options.level.filter(|_| is_used);
+        self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
+
+        self.is_prefix_used |= self.local.is_none();
+        let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
+        Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
+    }
+
+    /// Returns the report of the clients, if they have ended since the previous call.
+    pub fn take_clients(&mut self) -> Option<ClientsReport> {
+        self.clients.take_if(|clients| clients.has_ended()).map(BackgroundClients::finish)
+    }
+
+    /// Waits until the clients have ended, and returns their report. Ctrl-C ends them early.
+    pub fn finish_clients(&mut self) -> Option<ClientsReport> {
+        let clients = self.clients.take()?;
+        while !clients.has_ended() && !self.retry.is_interrupted() {
+            self.retry.pause();
+        }
+        Some(clients.finish())
+    }
+
+    /// Ends the clients now, and returns their report.
+    pub fn stop_clients(&mut self) -> Option<ClientsReport> {
+        self.clients.take().map(BackgroundClients::finish)
+    }
+
+    /// Runs each workload on keys of its own, outside the history, and removes these keys.
+    pub fn benchmark(&mut self, workloads: &[ClientsOptions], max_requests: u64) -> Result<Vec<ClientsReport>, Error> {
+        let mut reports = Vec::new();
+        for options in workloads {
+            let plan = self.plan(*options, SharedHistory::new(HistoryRecorder::default()), BENCHMARK, max_requests)?;
+            self.clients = Some(BackgroundClients::start(plan)?);
+            reports.extend(self.finish_clients());
+        }
+        // Also after Ctrl-C.
+        let retry = std::mem::take(&mut self.retry);
+        let deleted = self.delete_all(&(self.prefix.clone() + BENCHMARK));
+        self.retry = retry;
+        deleted.map(|_| reports)
+    }
+
+    /// Deletes the keys that begin with `prefix`, outside the history. Returns their number.
+    fn delete_all(&mut self, prefix: &str) -> Result<u64, Error> {
+        let level = self.engine.default_levels().write;
+        let keys = self.client.scan(prefix)?.found;
+        for key in &keys {
+            if self.retry.is_interrupted() {
+                return Err(error(ErrorCode::Unavailable, "stopped: some keys are deleted", "repeat the command"));
+            }
+            let (key, action) = (&Key::new(key)?, &KeyAction::Delete);
+            workload::call(
+                &mut *self.client,
+                &Request { key, action, level, via: None, ttl: None, only_if_absent: false },
+            )?;
+        }
+        Ok(keys.len() as u64)
+    }
+
+    /// Returns true if kvsim has started the cluster, no node is down, and no fault other than a latency is on.
+    pub fn is_healed(&mut self) -> bool {
+        let sites = self.local.as_ref().map(LocalCluster::sites);
+        sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
+    }
+
+    /// Returns the keys of the history.
+    pub fn recorded_keys(&self) -> Vec<Value> {
+        self.history.recorder().keys()
+    }
+
+    /// Reads a key as reliably as the engine can.
+    pub fn read_back(&mut self, key: &[u8]) -> Result<OpReport, Error> {
+        // On kvsim's nodes, a write at level one may be on a single replica.
+        let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
+        self.call(KeyRequest::new(key, KeyAction::Get, &RequestOptions { level: Some(level), ..Default::default() })?)
+    }
+
+    pub fn history(&self) -> RecordedHistory {
+        self.history.recorder().history()
+    }
+}
+
+/// It blocks in `start`.
+impl Backend for EngineCluster {
+    type Pending = Option<OpReport>;
+    type Job = Option<AdminResult>;
+
+    fn start(&mut self, KeyRequest { mut key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
+        let endpoints = self.access.endpoints();
+        let named = |label: String| {
+            let known = || endpoints.iter().map(|node| node.name.clone()).collect();
+            endpoints
+                .iter()
+                .find(|node| node.name == label)
+                .cloned()
+                .ok_or_else(|| Error::UnknownNode { label, known: known() })
+        };
+        if self.put_mode == PutMode::Scratch && self.local.is_none() {
+            self.is_prefix_used = true;
+            key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
+        }
+
+        let usual = if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
+        let request = Request {
+            key: &key,
+            action: &action,
+            level: options.level.unwrap_or(usual),
+            via: options.via.map(named).transpose()?,
+            ttl: options.ttl,
+            only_if_absent: self.put_mode == PutMode::KeepExisting && self.local.is_none(),
+        };
+        self.engine.check(&request)?;
+        self.history.call(&mut *self.client, &request).map(Some)
+    }
+
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {
+        pending.take().map(Ok)
+    }
+
+    /// Leaves out the keys with the session's prefix, and those that kvsim cannot name.
+    fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        let mut scanned = self.client.scan("")?;
+        let is_scratch = |key: &[u8]| self.is_prefix_used && key.starts_with(self.prefix.as_bytes());
+        scanned.found.retain(|key| !is_scratch(key) && Key::new(key).is_ok());
+        Ok(scanned)
+    }
+
+    fn must_stop(&mut self) -> bool {
+        self.retry.is_interrupted()
+    }
+
+    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+        Ok(self)
+    }
+
+    fn faults(&mut self) -> Result<&mut dyn FaultInjection, Error> {
+        Ok(self.local()?)
+    }
+}
+
+/// The reports of ring changes and restarts describe kvsim's own nodes. So these commands have methods of their own.
+impl Administration<Option<AdminResult>> for EngineCluster {
+    fn start_job(&mut self, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
+        let AdminCommand::ClearData = command else { return Err(crate::api::backend::unsupported("this command")) };
+        self.check_local()?;
+        let deleted = self.delete_all("");
+        // Also after an error: the history lacks the deletes that were done.
+        self.history.recorder().restart();
+        Ok(Some(AdminResult::Cleared(deleted?)))
+    }
+
+    fn poll_job(&mut self, job: &mut Option<AdminResult>) -> Option<Result<AdminResult, Error>> {
+        job.take().map(Ok)
+    }
+
+    fn base_vnodes(&mut self) -> u16 {
+        ClusterSettings::default().vnodes
+    }
+
+    fn default_levels(&mut self) -> Levels {
+        self.levels
+    }
+
+    fn set_default_levels(&mut self, levels: Levels) {
+        self.levels = levels;
+    }
+}
+
+fn check_size(nodes: usize) -> Result<(), Error> {
+    if (1..=MAX_NODES).contains(&nodes) {
+        return Ok(());
+    }
+    Err(Error::Setting { setting: "the number of real nodes", given: nodes, least: 1, most: MAX_NODES })
+}
+
+/// Returns the error of a change of the members that has begun.
+fn unfinished(failure: &Error, hint: String) -> Error {
+    Error::Relayed(failure.diagnostic().hint(hint).context("the change is incomplete"))
+}
+
+/// The most nodes on one machine. Each pair of them has several connections through the proxies.
+const MAX_NODES: usize = 24;
+const MAX_CLIENTS: usize = 100;
+/// The time for which `restart` waits for an answer.
+const MAX_RESTART: Time = Time(5_000_000);
+/// The limit of the history: about five million small operations.
+const MAX_HISTORY_BYTES: usize = 1 << 30;
+/// The text between the session's prefix and the keys of a benchmark.
+const BENCHMARK: &str = "kvsim:benchmark:";

@@ -1,0 +1,300 @@
+//! etcd, through its JSON gateway.
+//!
+//! Every member holds every key, and every write goes through Raft to a majority. A read at level one is
+//! *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
+//!
+//! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
+
+use std::io;
+use std::process::Command;
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value as Json, json};
+use ureq::Agent;
+
+use super::adapter::{
+    ADMIN_TIMEOUT, Access, Answer, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request, Retry, Site,
+    denied, error, no_response, one_group, refused, unconfirmed, unsupported,
+};
+use crate::api::{Error, ErrorCode, KeyAction, Scanned};
+use crate::remote::peer_config;
+use crate::types::{Level, Levels};
+
+pub struct Etcd;
+
+impl Engine for Etcd {
+    fn default_levels(&self) -> Levels {
+        Levels { read: Level::Quorum, write: Level::Quorum }
+    }
+
+    fn check(&self, request: &Request) -> Result<(), Error> {
+        if ![Level::One, Level::Quorum].contains(&request.level) {
+            let message = format!("etcd has no consistency level {}", request.level.name());
+            return Err(unsupported(message, "use quorum, or one for a serializable read"));
+        }
+        if request.ttl.is_some() {
+            return Err(unsupported("etcd expires keys by leases, which kvsim does not use", "omit --ttl"));
+        }
+        Ok(())
+    }
+
+    fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
+        Box::new(EtcdClient { gateway: Gateway::new(access), preferred: PreferredNode(number) })
+    }
+
+    fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
+        let nodes = nodes.or(replicas).unwrap_or(3);
+        if replicas.is_some_and(|replicas| replicas != nodes) {
+            return Err(error(ErrorCode::Usage, "etcd stores every key on every node", "omit --replicas"));
+        }
+        Ok((nodes, nodes))
+    }
+
+    fn prepare(&self, Launch { node, members, is_joining, settings, .. }: &Launch) -> io::Result<Command> {
+        let cluster: Vec<String> = members.iter().map(|site| format!("{}={}", site.name, peer_url(site))).collect();
+        let mut command = Command::new("etcd");
+        command.args(["--name", &node.name, "--data-dir", "data"]);
+        command.args(["--listen-client-urls", &url(node.client.own)]);
+        command.args(["--advertise-client-urls", &url(node.client.advertised)]);
+        command.args(["--listen-peer-urls", &url(node.peer.own)]);
+        command.args(["--initial-advertise-peer-urls", &peer_url(node)]);
+        command.args(["--initial-cluster", &cluster.join(",")]);
+        command.args(["--initial-cluster-state", if *is_joining { "existing" } else { "new" }]);
+        command.args(settings.iter().map(|(name, value)| format!("--{name}={value}")));
+        Ok(command)
+    }
+
+    fn how_to_install(&self) -> &'static str {
+        "install it: sudo apt install etcd-server, or brew install etcd"
+    }
+
+    /// Probes have no such header and pass a partition. Raft does not depend on them.
+    fn marks(&self, node: &Site) -> Vec<String> {
+        vec![format!("X-Peerurls: {}\r\n", peer_url(node))]
+    }
+
+    /// A learner does not vote, so the cluster keeps its quorum while the new node copies the keys.
+    fn before_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
+        change_member(node, members, retry, |member| match member {
+            None => Some(("add", json!({ "peerURLs": [peer_url(node)], "isLearner": true }))),
+            Some(_) => None,
+        })
+    }
+
+    fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
+        change_member(node, members, retry, |member| {
+            member.filter(|member| member["isLearner"] == true).map(|member| ("promote", json!({ "ID": member["ID"] })))
+        })
+    }
+
+    fn remove(&self, node: &Site, _is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
+        change_member(node, others, retry, |member| member.map(|member| ("remove", json!({ "ID": member["ID"] }))))
+    }
+}
+
+/// Sends the request that `next` makes of the member `node`, until it succeeds or none is needed.
+///
+/// etcd refuses a change while it has not heard from all members for five seconds, or while a learner is behind.
+fn change_member(
+    node: &Site,
+    others: &[Site],
+    retry: &Retry,
+    next: impl Fn(Option<&Json>) -> Option<(&'static str, Json)>,
+) -> Result<(), Error> {
+    let mut gateway = Gateway::new(Arc::new(Access::new(ADMIN_TIMEOUT)));
+    let contact = others.first().ok_or(Error::NoNodes)?.endpoint();
+    retry.until(|| {
+        let list = gateway.post(&contact, "cluster/member/list", &json!({}), false)?;
+        let member = items(&list["members"]).iter().find(|member| member["peerURLs"][0] == peer_url(node));
+        let Some((verb, body)) = next(member) else { return Ok(()) };
+        gateway.post(&contact, &format!("cluster/member/{verb}"), &body, false).map(drop)
+    })
+}
+
+fn peer_url(node: &Site) -> String {
+    url(node.peer.advertised)
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
+
+struct EtcdClient {
+    gateway: Gateway,
+    preferred: PreferredNode,
+}
+
+impl Client for EtcdClient {
+    fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+        let key = encoded(request.key.bytes());
+        let is_serializable = !request.is_write() && request.level == Level::One;
+        let (path, body) = match request.action {
+            KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
+            KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
+            KeyAction::Put(value) if request.only_if_absent => {
+                let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });
+                let put = json!({ "request_put": { "key": key, "value": encoded(value) } });
+                ("kv/txn", json!({ "compare": [is_absent], "success": [put] }))
+            }
+            KeyAction::Put(value) => ("kv/put", json!({ "key": key, "value": encoded(value) })),
+        };
+
+        let access = Arc::clone(&self.gateway.access);
+        let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
+            Ok((node.name.clone(), self.gateway.post(node, path, &body, request.is_write())?))
+        })?;
+        let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
+        Ok(Answer {
+            value: items(&reply["kvs"]).first().map(|found| decoded(&found["value"]).into()),
+            existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
+            needed: if is_serializable { 1 } else { Level::Quorum.need(replicas.len()) },
+            acks: vec![node],
+            replicas,
+        })
+    }
+
+    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        // A zero byte stands for the first key, and as the end for the last.
+        let (mut from, end) = match prefix.as_bytes() {
+            [start @ .., last] => (prefix.as_bytes().to_vec(), [start, &[last + 1]].concat()),
+            [] => (vec![0], vec![0]),
+        };
+        let access = Arc::clone(&self.gateway.access);
+        let mut found = Vec::new();
+        loop {
+            let body = json!({ "key": encoded(&from), "range_end": encoded(&end), "keys_only": true, "limit": PAGE });
+            let page = self.preferred.send(&access, None, |node| self.gateway.post(node, "kv/range", &body, false))?;
+            let before = found.len();
+            found.extend(items(&page["kvs"]).iter().map(|item| decoded(&item["key"])));
+            match found[before..].last() {
+                Some(last) if page["more"] == true => from = [last, &[0][..]].concat(),
+                _ => return Ok(Scanned { found, skipped: Vec::new() }),
+            }
+        }
+    }
+
+    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
+        let mut ask = |path, body| self.gateway.post(node, path, &body, false);
+        let status = ask("maintenance/status", json!({}))?;
+        let list = ask("cluster/member/list", json!({}))?;
+        let all = encoded(&[0]);
+        let count = ask("kv/range", json!({ "key": all, "range_end": all, "count_only": true, "serializable": true }))?;
+
+        let own_id = &status["header"]["member_id"];
+        let endpoint = |member: &Json| {
+            let mut urls = items(&member["clientURLs"]).iter().filter_map(Json::as_str);
+            let advertised = urls.find_map(|url| url.strip_prefix(self.gateway.scheme()));
+            // A node may advertise an address that does not lead to it from here.
+            let address = if member["ID"] == *own_id { &node.address } else { advertised? };
+            Some(Endpoint { name: member["name"].as_str()?.to_owned(), address: address.to_owned() })
+        };
+        let listed = items(&list["members"]);
+        let members: Vec<Endpoint> = listed.iter().filter_map(endpoint).collect();
+        let leader = listed.iter().find(|member| member["ID"] == status["leader"]);
+        let leader = leader.and_then(|member| member["name"].as_str()).map(str::to_owned);
+
+        let groups = one_group(leader.as_ref(), &members);
+        let names = || members.iter().map(|member| member.name.clone()).collect();
+        let replicas: Vec<String> = groups.first().cloned().unwrap_or_else(names);
+        Ok(NodeView {
+            version: status["version"].as_str().unwrap_or_default().to_owned(),
+            role: if status["leader"] == *own_id { "leader" } else { "follower" },
+            keys: number(&count["count"]),
+            bytes: number(&status["dbSize"]),
+            is_ready: leader.is_some(),
+            members,
+            suspected: Vec::new(),
+            leader,
+            groups,
+            placement: Box::new(move |_| replicas.clone()),
+        })
+    }
+}
+
+/// The JSON gateways of the nodes.
+struct Gateway {
+    access: Arc<Access>,
+    agent: Agent,
+    /// The proof of the login, once there is one.
+    token: Option<String>,
+}
+
+impl Gateway {
+    fn new(access: Arc<Access>) -> Gateway {
+        let config = peer_config(access.timeout());
+        #[cfg(feature = "tls")]
+        let config = if access.uses_tls { config.tls_config(super::tls::http_config()) } else { config };
+        Gateway { agent: config.build().into(), access, token: None }
+    }
+
+    /// Returns the start of the nodes' URLs.
+    fn scheme(&self) -> &'static str {
+        if self.access.uses_tls { "https://" } else { "http://" }
+    }
+
+    /// Posts a request, after a login if there is a password.
+    fn post(&mut self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
+        let Some(password) = &self.access.password else { return self.send(node, path, body, is_write) };
+        if self.token.is_some() {
+            match self.send(node, path, body, is_write) {
+                // A token expires. The request was refused, so it can be sent again.
+                Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
+                result => return result,
+            }
+        }
+
+        let login = json!({ "name": self.access.user.as_deref().unwrap_or("root"), "password": password });
+        let reply = self.send(node, LOGIN, &login, false)?;
+        self.token = reply["token"].as_str().map(str::to_owned);
+        self.send(node, path, body, is_write)
+    }
+
+    fn send(&self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
+        let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
+        if let Some(token) = &self.token {
+            request = request.header("authorization", token);
+        }
+        let lost = |failure| no_response(node, &failure, is_write);
+        let (head, mut body) = request.send(body.to_string()).map_err(lost)?.into_parts();
+        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
+
+        let reply: Json = serde_json::from_slice(&bytes).unwrap_or_default();
+        if head.status.is_success() && reply["header"].is_object() {
+            return Ok(reply);
+        }
+        let why = reply["message"].as_str().unwrap_or("the response is not one of etcd");
+        // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
+        Err(match reply["code"].as_u64() {
+            Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
+            Some(INVALID_ARGUMENT) if path == LOGIN || why.ends_with("user name is empty") => denied(node, why),
+            Some(INVALID_ARGUMENT) => refused(node, why),
+            _ => unconfirmed(node, why, is_write),
+        })
+    }
+}
+
+fn encoded(bytes: &[u8]) -> String {
+    BASE64_STANDARD.encode(bytes)
+}
+
+fn decoded(field: &Json) -> Vec<u8> {
+    field.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok()).unwrap_or_default()
+}
+
+fn number(field: &Json) -> u64 {
+    field.as_str().and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+
+fn items(field: &Json) -> &[Json] {
+    field.as_array().map_or(&[], Vec::as_slice)
+}
+
+const LOGIN: &str = "auth/authenticate";
+const INVALID_ARGUMENT: u64 = 3;
+const PERMISSION_DENIED: u64 = 7;
+const UNAUTHENTICATED: u64 = 16;
+/// The number of keys in one page of a scan.
+const PAGE: u64 = 1_000;
+/// The limit of a response: room for the largest value, or for a page of keys.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;

@@ -1,0 +1,145 @@
+//! Processes of `kvsim node`, through their HTTP interface.
+//!
+//! Unlike `kvsim client`, this client never sends a write to a second node, so its history shows every write.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, io};
+
+use serde_json::Value as Json;
+use ureq::Agent;
+
+use super::adapter::{
+    Access, Answer, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, PreferredNode, Request, Retry, Site,
+    no_response, one_group, refused,
+};
+use crate::api::{Backend, ClusterSettings, Error, KeyAction, Scanned};
+use crate::remote::{
+    ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, labels_in, peer_agent, sender_name,
+};
+use crate::types::{Key, Level, Levels};
+
+pub struct Kvsim;
+
+impl Engine for Kvsim {
+    fn default_levels(&self) -> Levels {
+        Levels { read: Level::Quorum, write: Level::Quorum }
+    }
+
+    fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
+        // The node itself waits up to the timeout. The extra quarter lets its answer arrive.
+        let agent = peer_agent(access.timeout() * 5 / 4);
+        Box::new(KvsimClient { access, agent, preferred: PreferredNode(number) })
+    }
+
+    fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
+        Ok((nodes.unwrap_or(3), replicas.unwrap_or(3)))
+    }
+
+    fn prepare(&self, Launch { node, members, replicas, settings, .. }: &Launch) -> io::Result<Command> {
+        let mut command = Command::new(env::current_exe()?);
+        command.args(["node", &node.client.own.to_string(), "--id", &node.name, "--data-dir", "data"]);
+        command.args(["--advertise", &node.endpoint().address]);
+        match &members[0] {
+            first if first.name == node.name => command.args(["--replicas", &replicas.to_string()]),
+            first => command.args(["--join", &first.endpoint().address]),
+        };
+        command.args(settings.iter().map(|(name, value)| format!("--{name}={value}")));
+        Ok(command)
+    }
+
+    fn how_to_install(&self) -> &'static str {
+        "install kvsim again: its own program file is gone"
+    }
+
+    fn marks(&self, node: &Site) -> Vec<String> {
+        vec![sender_name(&node.endpoint().address)]
+    }
+
+    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
+        let agent = peer_agent(Duration::from_micros(MAX_WAIT.0));
+        let contact = others[0].endpoint();
+        let request = NodeRequest::new("POST", &format!("/members/{}/remove?force={is_down}", node.name));
+        // A node can be removed by force only once the others hold it dead.
+        retry.until(|| match ring(&agent, &contact)?.member(&node.name) {
+            Some(_) => send(&agent, &contact, &request)?.into_json().map(drop),
+            None => Ok(()),
+        })
+    }
+}
+
+struct KvsimClient {
+    access: Arc<Access>,
+    agent: Agent,
+    preferred: PreferredNode,
+}
+
+impl Client for KvsimClient {
+    fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+        let (method, body) = match request.action {
+            KeyAction::Get => ("GET", Vec::new()),
+            KeyAction::Put(value) => ("PUT", value.to_vec()),
+            KeyAction::Delete => ("DELETE", Vec::new()),
+        };
+        let http = NodeRequest::for_key(method, request.key, body, request.level, self.access.timeout, request.ttl);
+        self.preferred.send(&self.access, request.via.as_ref(), |node| {
+            let response = send(&self.agent, node, &http)?;
+            let is_absent = !request.is_write() && response.status == 404 && !response.has_code();
+            if !response.is_success() && !is_absent {
+                return Err(response.error());
+            }
+            Ok(Answer {
+                existed: method == "DELETE" && response.json()["existed"] != false,
+                replicas: labels_in(response.header("kvsim-replicas")),
+                acks: labels_in(response.header("kvsim-acks")),
+                needed: response.header("kvsim-needed").parse().unwrap_or_default(),
+                value: (!request.is_write() && !is_absent).then(|| response.body.into()),
+            })
+        })
+    }
+
+    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        let peer = |node: Endpoint| NodeAddr { label: node.name, address: node.address, identity: None };
+        let peers = self.access.endpoints().into_iter().map(peer).collect();
+        let settings = ClusterSettings { timeout: self.access.timeout, ..ClusterSettings::default() };
+        let (mut client, _) = LiveClient::connect(ClientFlags { peers, is_static: false, commands: None }, settings)?;
+        let mut scanned = client.scan()?;
+        scanned.found.retain(|key| key.starts_with(prefix.as_bytes()));
+        Ok(scanned)
+    }
+
+    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
+        let status = page(&self.agent, node, "/status")?;
+        let ring = ring(&self.agent, node)?;
+        let endpoint = |node: NodeAddr| Endpoint { name: node.label, address: node.address };
+        let members: Vec<Endpoint> = ring.nodes().into_iter().map(endpoint).collect();
+        let gossip = page(&self.agent, node, "/members")?;
+        let suspected = gossip["members"].as_array().into_iter().flatten().filter(|member| member["standing"] != "up");
+        let leader = status["leader"].as_str().map(str::to_owned);
+        Ok(NodeView {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            role: if leader.as_ref() == Some(&node.name) { "leader" } else { "follower" },
+            keys: status["keys"].as_u64().unwrap_or(0),
+            bytes: status["log_bytes"].as_u64().unwrap_or(0),
+            is_ready: status["state"] == "serving" && leader.is_some() && ring.change.is_none(),
+            groups: one_group(leader.as_ref(), &members),
+            members,
+            suspected: suspected.filter_map(|member| member["node"].as_str()).map(str::to_owned).collect(),
+            leader,
+            placement: Box::new(move |key: &Key| ring.owners(key).map(|member| member.label.to_string()).collect()),
+        })
+    }
+}
+
+fn ring(agent: &Agent, node: &Endpoint) -> Result<RoutingTable, Error> {
+    RoutingTable::read(&page(agent, node, "/ring")?).ok_or_else(|| refused(node, "it has not joined a ring yet"))
+}
+
+fn page(agent: &Agent, node: &Endpoint, path: &str) -> Result<Json, Error> {
+    send(agent, node, &NodeRequest::new("GET", path))?.into_json()
+}
+
+fn send(agent: &Agent, node: &Endpoint, request: &NodeRequest) -> Result<NodeResponse, Error> {
+    request.send(agent, &node.address, None).map_err(|failure| no_response(node, &failure, request.method != "GET"))
+}

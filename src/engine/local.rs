@@ -1,0 +1,294 @@
+//! A cluster that kvsim has started on this machine: its processes, its proxies, and the faults that are on.
+
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::Command;
+use std::{fs, iter};
+
+use super::adapter::{Engine, Launch, Port, Site, error, unsupported};
+use super::process::{Processes, Signal, last_words};
+use super::proxy::Network;
+use crate::api::{Error, ErrorCode, Fault, FaultInjection, FaultReport, HealReport, HealScope, PowerLossReport};
+use crate::types::Time;
+use crate::types::clock::boot_id;
+use crate::types::rng::Rng;
+
+pub struct LocalCluster {
+    engine: &'static dyn Engine,
+    /// The number of replicas of a key that the cluster was started with.
+    pub replicas: usize,
+    settings: Vec<(String, String)>,
+    nodes: Vec<LocalNode>,
+    /// The partitions, the latency and the pauses.
+    pub faults: Vec<Fault>,
+    /// The number of nodes so far. It keeps the directory of a new node apart from that of a removed one.
+    created: usize,
+    ports: BTreeSet<u16>,
+    network: Network,
+    processes: Processes,
+}
+
+struct LocalNode {
+    site: Site,
+    command: Command,
+}
+
+impl LocalCluster {
+    /// Starts the nodes `node1` and so on, and returns at once.
+    pub fn start(
+        engine: &'static dyn Engine,
+        (nodes, replicas): (usize, usize),
+        settings: Vec<(String, String)>,
+    ) -> Result<LocalCluster, Error> {
+        let mut cluster = LocalCluster {
+            engine,
+            replicas,
+            settings,
+            nodes: Vec::new(),
+            faults: Vec::new(),
+            created: 0,
+            ports: BTreeSet::new(),
+            network: Network::new().map_err(cannot_start)?,
+            processes: Processes::new().map_err(cannot_start)?,
+        };
+        let sites = (1..=nodes).map(|number| cluster.new_site(&format!("node{number}")));
+        let sites = sites.collect::<Result<Vec<Site>, Error>>()?;
+        for site in &sites {
+            cluster.add(site, &sites, false)?;
+        }
+        Ok(cluster)
+    }
+
+    pub fn directory(&self) -> &std::path::Path {
+        self.processes.directory()
+    }
+
+    /// Creates the directory of a new node, and chooses its ports.
+    pub fn new_site(&mut self, name: &str) -> Result<Site, Error> {
+        self.created += 1;
+        let directory = self.directory().join(format!("{}-{name}", self.created));
+        fs::create_dir(&directory).map_err(cannot_start)?;
+        let mut port = || Ok::<_, Error>(Port { own: self.free_port()?, advertised: self.free_port()? });
+        let site = Site { name: name.to_owned(), client: port()?, peer: port()?, directory };
+
+        // Before any node runs: a connection whose mark is missed could never be cut.
+        let marks = self.engine.marks(&site).into_iter().map(|mark| (mark, name.to_owned()));
+        self.network.change(|links| links.marks.extend(marks));
+        Ok(site)
+    }
+
+    fn free_port(&mut self) -> Result<u16, Error> {
+        let mut rng = Rng::from_seed(boot_id::random());
+        let candidates = iter::repeat_with(|| PORTS.start + rng.below(PORTS.len() as u64) as u16);
+        let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok() && self.ports.insert(*port);
+        candidates.take(1_000).find(is_free).ok_or_else(|| cannot_start(io::Error::other("no port is free")))
+    }
+
+    /// Starts a node for the first time. `members` includes it.
+    pub fn add(&mut self, site: &Site, members: &[Site], is_joining: bool) -> Result<(), Error> {
+        let launch = Launch { node: site, members, is_joining, replicas: self.replicas, settings: &self.settings };
+        let command = self.engine.prepare(&launch).map_err(cannot_start)?;
+        self.nodes.push(LocalNode { site: site.clone(), command });
+        self.restart(&site.name)
+    }
+
+    /// Starts the process of a node that is down.
+    pub fn restart(&mut self, name: &str) -> Result<(), Error> {
+        let index = self.index(name)?;
+        if self.processes.is_running(name) {
+            return Err(Error::NodeUp { label: name.to_owned() });
+        }
+
+        // A node that has ended by itself still has its proxies.
+        self.network.close(name);
+        let LocalNode { site, command } = &mut self.nodes[index];
+        for port in [site.client, site.peer] {
+            self.network.open(name, port).map_err(cannot_start)?;
+        }
+        self.processes.start(name, command, &site.directory).map_err(|failure| match failure.kind() {
+            ErrorKind::NotFound => {
+                let message = format!("the program {} is not in the PATH", command.get_program().display());
+                error(ErrorCode::EngineFailed, message, self.engine.how_to_install())
+            }
+            _ => cannot_start(failure),
+        })
+    }
+
+    /// Kills a node, and removes its files.
+    pub fn discard(&mut self, name: &str) {
+        self.stop(name);
+        self.network.change(|links| links.marks.retain(|(_, node)| node != name));
+        for node in self.nodes.extract_if(.., |node| node.site.name == name) {
+            // What stays is removed with the directory of the cluster.
+            let _ = fs::remove_dir_all(node.site.directory);
+        }
+    }
+
+    fn stop(&mut self, name: &str) {
+        self.processes.kill(name);
+        self.network.close(name);
+        self.faults.retain(|fault| fault.node() != Some(name));
+    }
+
+    pub fn sites(&self) -> Vec<Site> {
+        self.nodes.iter().map(|node| node.site.clone()).collect()
+    }
+
+    /// Returns E133 if no node has this name.
+    pub fn index(&self, name: &str) -> Result<usize, Error> {
+        let known = || self.nodes.iter().map(|node| node.site.name.clone()).collect();
+        let index = self.nodes.iter().position(|node| node.site.name == name);
+        index.ok_or_else(|| Error::UnknownNode { label: name.to_owned(), known: known() })
+    }
+
+    /// Returns `down`, `paused`, `cut off` (from the majority of the nodes) or `up`.
+    pub fn state(&mut self, name: &str) -> &'static str {
+        let has_link = |other: &&LocalNode| {
+            !self.network.is_cut(name, &other.site.name) && !self.network.is_cut(&other.site.name, name)
+        };
+        let reaches_majority = self.nodes.iter().filter(has_link).count() > self.nodes.len() / 2;
+        if !self.processes.is_running(name) {
+            "down"
+        } else if self.is_paused(name) {
+            "paused"
+        } else if reaches_majority {
+            "up"
+        } else {
+            "cut off"
+        }
+    }
+
+    /// Returns E149 with the end of its log, if a node that should be running has ended.
+    pub fn check_running(&mut self, site: &Site) -> Result<(), Error> {
+        if self.processes.is_running(&site.name) {
+            return Ok(());
+        }
+        let message = format!("{} has ended: {}", site.name, last_words(&site.directory));
+        let hint = if self.settings.is_empty() { "remove the cause, then try again" } else { "correct or omit --set" };
+        Err(error(ErrorCode::EngineFailed, message, hint))
+    }
+
+    fn is_paused(&self, name: &str) -> bool {
+        self.faults.contains(&Fault::Pause { node: name.to_owned() })
+    }
+
+    fn check_up(&mut self, name: &str) -> Result<(), Error> {
+        self.index(name)?;
+        if self.processes.is_running(name) { Ok(()) } else { Err(Error::NodeDown { label: name.to_owned() }) }
+    }
+
+    /// Returns the nodes that are on no side of a partition, or an error if the sides are invalid.
+    fn bystanders(&self, sides: &[Vec<String>]) -> Result<Vec<String>, Error> {
+        let mut named = BTreeSet::new();
+        for side in sides {
+            for name in BTreeSet::from_iter(side) {
+                self.index(name)?;
+                if !named.insert(name) {
+                    return Err(Error::TwoSides { label: name.clone() });
+                }
+            }
+        }
+        Ok(self.nodes.iter().map(|node| node.site.name.clone()).filter(|name| !named.contains(name)).collect())
+    }
+
+    /// Makes the proxies act as the faults say.
+    fn update_links(&self) {
+        self.network.change(|links| {
+            links.cuts.clear();
+            links.latency = None;
+            for fault in &self.faults {
+                match fault {
+                    Fault::Partition { sides, is_one_way } => links.cuts.extend(cuts(sides, *is_one_way)),
+                    Fault::Latency(latency) => links.latency = Some(latency.clone()),
+                    _ => {}
+                }
+            }
+        });
+    }
+}
+
+impl FaultInjection for LocalCluster {
+    fn kill_node(&mut self, node: &str) -> Result<(), Error> {
+        self.check_up(node)?;
+        self.stop(node);
+        Ok(())
+    }
+
+    fn cut_power(&mut self, _node: &str) -> Result<PowerLossReport, Error> {
+        let message = "a real node cannot lose its power here: the system keeps what it has written";
+        Err(unsupported(message, "omit --power-loss, or use the simulated cluster"))
+    }
+
+    fn inject(&mut self, fault: Fault) -> Result<FaultReport, Error> {
+        let mut bystanders = Vec::new();
+        match &fault {
+            Fault::Partition { sides, .. } => bystanders = self.bystanders(sides)?,
+            Fault::Latency(_) => self.faults.retain(|fault| !matches!(fault, Fault::Latency(_))),
+            Fault::Pause { node } if self.is_paused(node) => return Err(Error::NodePaused { label: node.clone() }),
+            Fault::Pause { node } => {
+                self.check_up(node)?;
+                self.processes.signal(node, Signal::Stop);
+            }
+            Fault::Drop { .. } | Fault::Duplicate { .. } => {
+                let message = "real nodes talk over TCP, which neither loses nor repeats single messages";
+                return Err(unsupported(message, "use partition or latency, or the simulated cluster"));
+            }
+            Fault::Slow { .. } | Fault::Skew { .. } | Fault::Disk { .. } => {
+                let message = "real nodes on one machine share its clock and its disk";
+                return Err(unsupported(message, "use pause or latency, or the simulated cluster"));
+            }
+            Fault::ScheduledKill { .. } => {
+                return Err(unsupported("kvsim cannot see the stages inside a real node", "omit --at"));
+            }
+        }
+
+        if !self.faults.contains(&fault) {
+            self.faults.push(fault.clone());
+        }
+        self.update_links();
+        Ok(FaultReport { bystanders, ..report(fault, true) })
+    }
+
+    fn resume_node(&mut self, node: &str) -> Result<FaultReport, Error> {
+        self.check_up(node)?;
+        if !self.is_paused(node) {
+            return Err(Error::NotPaused { label: node.to_owned() });
+        }
+        self.processes.signal(node, Signal::Continue);
+        self.faults.retain(|fault| fault.node() != Some(node));
+        Ok(report(Fault::Pause { node: node.to_owned() }, false))
+    }
+
+    fn heal_faults(&mut self, scope: HealScope) -> HealReport {
+        let ended: Vec<Fault> = self.faults.extract_if(.., |fault| fault.is_in(scope)).collect();
+        for paused in ended.iter().filter_map(Fault::node) {
+            self.processes.signal(paused, Signal::Continue);
+        }
+        self.update_links();
+
+        let names = self.nodes.iter().map(|node| &node.site.name);
+        let down = names.filter(|name| scope == HealScope::All && !self.processes.is_running(name));
+        let notes = down.map(|name| format!("{name} is down: restart {name} brings it back")).collect();
+        HealReport { ended, lost: Vec::new(), notes }
+    }
+}
+
+fn report(fault: Fault, is_on: bool) -> FaultReport {
+    FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: Time(0) }
+}
+
+/// Returns each sender and receiver whose link a partition cuts.
+fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
+    let nodes = || sides.iter().enumerate().flat_map(|(side, names)| names.iter().map(move |name| (side, name)));
+    let pairs = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
+    let cut = pairs.filter(|((from, _), (to, _))| if is_one_way { from < to } else { from != to });
+    cut.map(|((_, from), (_, to))| (from.clone(), to.clone())).collect()
+}
+
+fn cannot_start(failure: io::Error) -> Error {
+    error(ErrorCode::EngineFailed, format!("cannot start a node: {failure}"), "remove the cause, then try again")
+}
+
+/// The ports of nodes. The system gives higher ones to outgoing connections, which could take that of a killed node.
+const PORTS: std::ops::Range<u16> = 10_000..32_000;

@@ -1,0 +1,141 @@
+//! The processes of the nodes on this machine, and their temporary directory. Neither outlives kvsim.
+//!
+//! No code of kvsim runs after `kill -9`. So a shell cleans up instead: it reads the list of processes from a pipe, and
+//! when the pipe closes, for whatever reason, it kills them and removes the directory.
+//!
+//! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does not reach them.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+/// The running nodes, by name.
+pub struct Processes {
+    directory: PathBuf,
+    cleaner: Child,
+    children: BTreeMap<String, Child>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Signal {
+    Kill,
+    Stop,
+    Continue,
+}
+
+impl Processes {
+    /// Creates the directory.
+    pub fn new() -> io::Result<Processes> {
+        let directory = tempfile::Builder::new().prefix("kvsim-engine-").tempdir()?;
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", CLEAN_UP, "kvsim-cleaner"]).arg(directory.path());
+        let cleaner = spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()))?;
+        Ok(Processes { directory: directory.keep(), cleaner, children: BTreeMap::new() })
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Starts a node in its `directory`. Its output is appended to a log there.
+    pub fn start(&mut self, name: &str, command: &mut Command, directory: &Path) -> io::Result<()> {
+        let log = File::options().create(true).append(true).open(directory.join(LOG))?;
+        command.current_dir(directory).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.children.insert(name.to_owned(), spawn_group(command)?);
+        self.tell_cleaner();
+        Ok(())
+    }
+
+    /// Sends a signal to a node, and to the processes that it has forked.
+    pub fn signal(&self, name: &str, signal: Signal) {
+        if let Some(child) = self.children.get(name) {
+            signal_group(child, signal);
+        }
+    }
+
+    /// Kills a node, and waits until it is gone.
+    pub fn kill(&mut self, name: &str) {
+        self.signal(name, Signal::Kill);
+        if let Some(mut child) = self.children.remove(name) {
+            // After the wait, the system may give the number to another process. The cleaner must have forgotten it.
+            self.tell_cleaner();
+            let _ = child.wait();
+        }
+    }
+
+    /// Returns true if a node has a process that has not ended.
+    pub fn is_running(&mut self, name: &str) -> bool {
+        let is_running = self.children.get_mut(name).is_some_and(|child| matches!(child.try_wait(), Ok(None)));
+        if !is_running && self.children.remove(name).is_some() {
+            self.tell_cleaner();
+        }
+        is_running
+    }
+
+    fn tell_cleaner(&mut self) {
+        let groups: String = self.children.values().map(|child| format!("-{} ", child.id())).collect();
+        if let Some(pipe) = &mut self.cleaner.stdin {
+            // This fails only if somebody has killed the cleaner. `drop` does its work too.
+            let _ = pipe.write_all((groups + "\n").as_bytes());
+        }
+    }
+}
+
+impl Drop for Processes {
+    fn drop(&mut self) {
+        for name in Vec::from_iter(self.children.keys().cloned()) {
+            self.kill(&name);
+        }
+        let _ = fs::remove_dir_all(&self.directory);
+        // Waiting closes the pipe.
+        let _ = self.cleaner.wait();
+    }
+}
+
+/// Returns the lines of a node's log that best explain why it has ended.
+pub fn last_words(directory: &Path) -> String {
+    let log = fs::read(directory.join(LOG)).unwrap_or_default();
+    let log = String::from_utf8_lossy(&log);
+    let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    // A program that rejects a flag says so first, and may then print pages of help.
+    let rejections = ["flag provided but not defined", "invalid value", "KV-E"];
+    match lines.iter().rfind(|line| rejections.iter().any(|start| line.starts_with(start))) {
+        Some(line) => (*line).to_owned(),
+        None => lines[lines.len().saturating_sub(2)..].join(" "),
+    }
+}
+
+#[cfg(unix)]
+fn spawn_group(command: &mut Command) -> io::Result<Child> {
+    std::os::unix::process::CommandExt::process_group(command, 0).spawn()
+}
+
+#[cfg(unix)]
+fn signal_group(child: &Child, signal: Signal) {
+    use rustix::process::{self, Pid};
+    let signal = match signal {
+        Signal::Kill => process::Signal::KILL,
+        Signal::Stop => process::Signal::STOP,
+        Signal::Continue => process::Signal::CONT,
+    };
+    // This fails only if the node has ended by itself.
+    let _ = process::kill_process_group(Pid::from_child(child), signal);
+}
+
+#[cfg(not(unix))]
+fn spawn_group(_command: &mut Command) -> io::Result<Child> {
+    Err(io::Error::other("it needs the signals of Linux or macOS; on Windows, use WSL"))
+}
+
+#[cfg(not(unix))]
+fn signal_group(_child: &Child, _signal: Signal) {}
+
+/// The script of the cleaner. A dying node may still create a file, so the removal is tried twice.
+const CLEAN_UP: &str = r#"
+while read -r line; do groups=$line; done
+for group in $groups; do kill -s KILL -- "$group"; done
+rm -rf -- "$1" || { sleep 1; rm -rf -- "$1"; }
+"#;
+const LOG: &str = "output.log";

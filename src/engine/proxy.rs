@@ -1,0 +1,251 @@
+//! Cuts and delays the links between nodes on this machine, without root.
+//!
+//! Each port of a node has a TCP proxy in front of it, and the node advertises the proxy's port. The proxy learns which
+//! node has opened a connection from a *mark* in its bytes. A connection without a mark is a client's, and always works.
+//!
+//! A cut link holds bytes back and never drops them, as TCP does: they arrive when the link is healed. Each direction is
+//! judged by itself, because the node that has opened a connection may be the one that receives.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::adapter::Port;
+use crate::api::latency::Latency;
+use crate::types::rng::Rng;
+
+/// The proxies of a cluster. They run on a thread of their own.
+pub struct Network {
+    runtime: Runtime,
+    links: watch::Sender<Links>,
+    /// Each open proxy, with the name of its node.
+    proxies: Vec<(String, JoinHandle<()>)>,
+}
+
+/// The state of the links between the nodes.
+#[derive(Default)]
+pub struct Links {
+    /// Each mark, with the node that sends it.
+    pub marks: Vec<(String, String)>,
+    /// Each sender and receiver whose link is cut.
+    pub cuts: BTreeSet<(String, String)>,
+    /// The delay that is added to all links.
+    pub latency: Option<Latency>,
+}
+
+impl Network {
+    pub fn new() -> io::Result<Network> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        Ok(Network { runtime, links: watch::Sender::default(), proxies: Vec::new() })
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut Links)) {
+        self.links.send_modify(change);
+    }
+
+    pub fn is_cut(&self, from: &str, to: &str) -> bool {
+        self.links.borrow().is_cut(from, to)
+    }
+
+    /// Opens the proxy in front of a port of `node`.
+    pub fn open(&mut self, node: &str, port: Port) -> io::Result<()> {
+        let listener = self.runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, port.advertised)))?;
+        let task = self.runtime.spawn(accept(listener, node.into(), port.own, self.links.subscribe()));
+        self.proxies.push((node.to_owned(), task));
+        Ok(())
+    }
+
+    /// Closes the proxies of a node, so that connections are refused as they are by a dead process.
+    pub fn close(&mut self, node: &str) {
+        for (_, task) in self.proxies.extract_if(.., |(name, _)| name == node) {
+            task.abort();
+            let _ = self.runtime.block_on(task);
+        }
+    }
+}
+
+impl Links {
+    fn is_cut(&self, from: &str, to: &str) -> bool {
+        self.cuts.iter().any(|(sender, receiver)| sender == from && receiver == to)
+    }
+
+    /// Returns the node whose mark comes first. A message may name other nodes behind its sender.
+    fn sender_of(&self, bytes: &[u8]) -> Option<&String> {
+        let head = String::from_utf8_lossy(&bytes[..bytes.len().min(MARKED_BYTES)]);
+        self.marks.iter().filter_map(|(mark, node)| Some((head.find(mark)?, node))).min().map(|(_, node)| node)
+    }
+}
+
+async fn accept(listener: TcpListener, node: Arc<str>, port: u16, links: watch::Receiver<Links>) {
+    // The connections end with this set.
+    let mut connections = JoinSet::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => _ = connections.spawn(relay(stream, Arc::clone(&node), port, links.clone())),
+            // The process has no file descriptor left. Trying again at once would keep the thread from freeing one.
+            Err(_) => sleep(Duration::from_millis(10)).await,
+        }
+        while connections.try_join_next().is_some() {}
+    }
+}
+
+/// Connects to the node, and passes the bytes of both directions on.
+async fn relay(outer: TcpStream, node: Arc<str>, port: u16, links: watch::Receiver<Links>) -> io::Result<()> {
+    let inner = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    outer.set_nodelay(true)?;
+    inner.set_nodelay(true)?;
+    // The port of the connection seeds its delays, so that no two connections have the same.
+    let seed = u64::from(inner.local_addr()?.port());
+
+    let (from_peer, to_peer) = outer.into_split();
+    let (from_node, to_node) = inner.into_split();
+    let peer = OnceLock::new();
+    let direction = |is_inbound| Direction { node: &node, peer: &peer, is_inbound, links: links.clone() };
+    let inbound = direction(true).forward(from_peer, to_node, Rng::from_seed(seed));
+    let outbound = direction(false).forward(from_node, to_peer, Rng::from_seed(!seed));
+    tokio::join!(inbound, outbound);
+    Ok(())
+}
+
+/// One direction of a connection.
+struct Direction<'a> {
+    /// The node behind the proxy.
+    node: &'a str,
+    /// The node that has opened the connection, once its mark has come.
+    peer: &'a OnceLock<String>,
+    /// True for the bytes that go to the node behind the proxy.
+    is_inbound: bool,
+    links: watch::Receiver<Links>,
+}
+
+impl Direction<'_> {
+    /// Reads and writes side by side. Otherwise the delays of the chunks would add up.
+    async fn forward(self, mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut rng: Rng) {
+        let (sender, mut queue) = mpsc::channel(QUEUED_CHUNKS);
+        let receive = async {
+            let sender = sender;
+            let mut buffer = vec![0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = from.read(&mut buffer).await {
+                let chunk = buffer[..length].to_vec();
+                let due = self.delay_of(&chunk, &mut rng).map(|delay| Instant::now() + delay);
+                if sender.send((due, chunk)).await.is_err() {
+                    return;
+                }
+            }
+        };
+        let deliver = async {
+            while let Some((due, chunk)) = queue.recv().await {
+                if let Some(due) = due {
+                    sleep_until(due).await;
+                }
+                self.until_healed().await;
+                if to.write_all(&chunk).await.is_err() {
+                    return queue.close();
+                }
+            }
+            // The end of a connection is a message too.
+            self.until_healed().await;
+            let _ = to.shutdown().await;
+        };
+        tokio::join!(receive, deliver);
+    }
+
+    /// Looks for the peer's mark in a chunk, and returns the chunk's delay.
+    fn delay_of(&self, chunk: &[u8], rng: &mut Rng) -> Option<Duration> {
+        let links = self.links.borrow();
+        if self.is_inbound
+            && self.peer.get().is_none()
+            && let Some(sender) = links.sender_of(chunk)
+        {
+            self.peer.get_or_init(|| sender.clone());
+        }
+        self.peer.get()?;
+        Some(Duration::from_micros(links.latency.as_ref()?.sample(rng).0))
+    }
+
+    async fn until_healed(&self) {
+        let Some(peer) = self.peer.get() else { return };
+        let (from, to) = if self.is_inbound { (peer.as_str(), self.node) } else { (self.node, peer.as_str()) };
+        // This fails only when the network is dropped.
+        let _ = self.links.clone().wait_for(|links| !links.is_cut(from, to)).await;
+    }
+}
+
+/// The bytes at the start of each chunk in which a mark is looked for. A node writes the head of a message at once.
+const MARKED_BYTES: usize = 1_024;
+const CHUNK_BYTES: usize = 16 << 10;
+/// The chunks that a cut or slow link holds, at most 16 MiB. Then the sender has to wait.
+const QUEUED_CHUNKS: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// Returns a network with a proxy in front of node `b`, the node's listener, and the proxy's port.
+    fn network() -> (Network, TcpListener, u16) {
+        let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let listener = bind();
+        let mut network = Network::new().unwrap();
+        network.change(|links| links.marks = vec![("<a>".into(), "a".into()), ("<c>".into(), "c".into())]);
+        loop {
+            let advertised = bind().local_addr().unwrap().port();
+            // Another test may take the port in between.
+            if network.open("b", Port { own: listener.local_addr().unwrap().port(), advertised }).is_ok() {
+                return (network, listener, advertised);
+            }
+        }
+    }
+
+    fn connect(listener: &TcpListener, port: u16, text: &str) -> (TcpStream, TcpStream) {
+        let mut outer = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+        outer.write_all(text.as_bytes()).unwrap();
+        (outer, listener.accept().unwrap().0)
+    }
+
+    fn receives(stream: &mut TcpStream, text: &str, seconds: f64) -> bool {
+        stream.set_read_timeout(Some(Duration::from_secs_f64(seconds))).unwrap();
+        let mut bytes = vec![0; text.len()];
+        stream.read_exact(&mut bytes).is_ok() && bytes == text.as_bytes()
+    }
+
+    #[test]
+    fn cut_holds_one_direction_until_healed() {
+        let (network, listener, port) = network();
+        network.change(|links| links.cuts = [("a".into(), "b".into())].into());
+        let (mut a, mut from_a) = connect(&listener, port, "<a> knows <c>");
+        let (_c, mut from_c) = connect(&listener, port, "<c> knows <a>");
+        let (_client, mut from_client) = connect(&listener, port, "no mark");
+        assert!(receives(&mut from_c, "<c> knows <a>", 60.0) && receives(&mut from_client, "no mark", 60.0));
+        assert!(!receives(&mut from_a, "<", 0.2));
+
+        from_a.write_all(b"back").unwrap();
+        assert!(receives(&mut a, "back", 60.0));
+        network.change(|links| links.cuts.clear());
+        assert!(receives(&mut from_a, "<a> knows <c>", 60.0));
+    }
+
+    #[test]
+    fn cut_holds_replies_too() {
+        let (network, listener, port) = network();
+        network.change(|links| links.cuts = [("b".into(), "a".into())].into());
+        let (mut a, mut from_a) = connect(&listener, port, "<a>");
+        assert!(receives(&mut from_a, "<a>", 60.0));
+        from_a.write_all(b"reply").unwrap();
+        assert!(!receives(&mut a, "r", 0.2));
+        network.change(|links| links.cuts.clear());
+        assert!(receives(&mut a, "reply", 60.0));
+    }
+}

@@ -1,0 +1,45 @@
+//! TLS to a cluster that somebody else runs. It needs the cargo feature `tls`.
+//!
+//! A server's certificate must name its host, and come from an authority that the system trusts. As in OpenSSL, the
+//! variables `SSL_CERT_FILE` and `SSL_CERT_DIR` name other authorities.
+
+use std::io;
+use std::net::TcpStream;
+use std::sync::{Arc, LazyLock};
+
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::adapter::Socket;
+
+static AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> =
+    LazyLock::new(|| rustls_native_certs::load_native_certs().certs);
+
+/// Returns the settings for an HTTP client.
+pub fn http_config() -> TlsConfig {
+    let authorities = AUTHORITIES.iter().map(|authority| Certificate::from_der(authority));
+    TlsConfig::builder().root_certs(RootCerts::from(authorities)).build()
+}
+
+/// Completes the handshake with the server at `address`, so that a wrong certificate fails before any request is sent.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but ureq uses it too, and it builds everywhere")]
+pub fn secure(mut stream: TcpStream, address: &str) -> io::Result<Box<dyn Socket>> {
+    let mut authorities = RootCertStore::empty();
+    authorities.add_parsable_certificates(AUTHORITIES.iter().cloned());
+    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
+    let config = config.with_root_certificates(authorities).with_no_client_auth();
+
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let mut connection = ClientConnection::new(Arc::new(config), host).map_err(io::Error::other)?;
+    connection.complete_io(&mut stream)?;
+    Ok(Box::new(StreamOwned::new(connection, stream)))
+}
+
+impl Socket for StreamOwned<ClientConnection, TcpStream> {
+    fn tcp(&self) -> &TcpStream {
+        &self.sock
+    }
+}

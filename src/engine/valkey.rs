@@ -1,0 +1,225 @@
+//! Valkey and Redis in cluster mode.
+//!
+//! A key belongs to one of 16,384 hash slots, and a slot to one primary. The primary acknowledges a write at once, and
+//! sends it to its replicas later. A write at a level above one is followed by `WAIT`. There is no quorum read.
+
+mod client;
+mod connection;
+mod slots;
+
+use std::process::Command;
+use std::sync::Arc;
+use std::{fs, io};
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use self::client::ValkeyClient;
+use self::connection::Connection;
+use self::slots::{SLOTS, SlotMap, field};
+use super::adapter::{
+    ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,
+};
+use crate::api::{Error, ErrorCode};
+use crate::types::{Level, Levels};
+
+/// One of the two servers. They differ only in their packages, and in whether they can move slots by themselves.
+pub struct Valkey {
+    program: &'static str,
+    how_to_install: &'static str,
+}
+
+pub const VALKEY: Valkey = Valkey {
+    program: "valkey-server",
+    how_to_install: "install it: conda install -c conda-forge valkey-server, or brew install valkey",
+};
+pub const REDIS: Valkey = Valkey {
+    program: "redis-server",
+    how_to_install: "install it: sudo apt install redis-server, or brew install redis",
+};
+
+impl Engine for Valkey {
+    fn default_levels(&self) -> Levels {
+        Levels { read: Level::One, write: Level::One }
+    }
+
+    fn check(&self, request: &Request) -> Result<(), Error> {
+        if request.is_write() || request.level == Level::One {
+            return Ok(());
+        }
+        let hint = "raise the level of writes only: consistency --read one --write quorum";
+        Err(unsupported("Valkey and Redis read from one node: they have no quorum read", hint))
+    }
+
+    fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
+        Box::new(ValkeyClient::new(access, number))
+    }
+
+    /// A failover needs a majority of the primaries, so there are three by default.
+    fn size(&self, nodes: Option<usize>, replicas: Option<usize>) -> Result<(usize, usize), Error> {
+        let replicas = replicas.unwrap_or(2);
+        let nodes = nodes.unwrap_or(3 * replicas);
+        if !nodes.is_multiple_of(replicas) {
+            let message =
+                format!("{nodes} nodes cannot form shards of {replicas}: a node holds the keys of one primary");
+            return Err(error(ErrorCode::Usage, message, "omit --nodes, or make it a multiple of --replicas"));
+        }
+        Ok((nodes, replicas))
+    }
+
+    fn prepare(&self, Launch { node, settings, .. }: &Launch) -> io::Result<Command> {
+        // The server would draw its id, but the proxies must know it before the node sends anything.
+        let own_line = format!("{} :0@0 myself,master - 0 0 0 connected", id(node));
+        fs::write(node.directory.join("nodes.conf"), own_line + "\nvars currentEpoch 0 lastVoteEpoch 0\n")?;
+
+        let mut command = Command::new(self.program);
+        let mut set = |name: &str, value: &str| _ = command.args([&format!("--{name}"), value]);
+        set("bind", "127.0.0.1");
+        set("port", &node.client.own.to_string());
+        set("cluster-enabled", "yes");
+        set("cluster-port", &node.peer.own.to_string());
+        set("cluster-announce-ip", "127.0.0.1");
+        set("cluster-announce-port", &node.client.advertised.to_string());
+        set("cluster-announce-bus-port", &node.peer.advertised.to_string());
+        // The default is 15 s. With 2 s, load alone can cause a failover on a small machine.
+        set("cluster-node-timeout", "5000");
+        // A killed node then recovers from a log, as those of the other engines do.
+        set("appendonly", "yes");
+        set("repl-diskless-sync-delay", "0");
+        for (name, value) in *settings {
+            set(name, value);
+        }
+        Ok(command)
+    }
+
+    fn how_to_install(&self) -> &'static str {
+        self.how_to_install
+    }
+
+    /// Messages on the cluster bus begin with the id of their sender. A replica tells its primary where it listens.
+    fn marks(&self, node: &Site) -> Vec<String> {
+        let port = node.client.own.to_string();
+        vec![id(node), format!("listening-port\r\n${}\r\n{port}\r\n", port.len())]
+    }
+
+    /// The first nodes are the primaries, and the others replicate them in turn.
+    fn form(&self, nodes: &[Site], replicas: usize, retry: &Retry) -> Result<(), Error> {
+        let (primaries, others) = nodes.split_at(nodes.len() / replicas);
+        let boundary = |nth: usize| nth * usize::from(SLOTS) / primaries.len();
+        for (nth, node) in primaries.iter().enumerate() {
+            let [first, last] = [boundary(nth), boundary(nth + 1) - 1].map(|slot| slot.to_string());
+            cluster_command(node, &["ADDSLOTSRANGE", &first, &last])?;
+            cluster_command(node, &["SET-CONFIG-EPOCH", &(nth + 1).to_string()])?;
+        }
+        for (nth, node) in nodes.iter().enumerate() {
+            meet(node, &nodes[..nth])?;
+        }
+        for (node, primary) in others.iter().zip(primaries.iter().cycle()) {
+            retry.until(|| cluster_command(node, &["REPLICATE", &id(primary)]))?;
+        }
+        Ok(())
+    }
+
+    fn before_join(&self, _node: &Site, members: &[Site], _retry: &Retry) -> Result<(), Error> {
+        check_can_move_slots(&members[0])
+    }
+
+    /// The new node becomes a primary without a replica. Each other primary gives it the same share of its slots.
+    fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
+        retry.until(|| meet(node, members))?;
+        retry.until(|| match slot_map(node, members)?.is_ok {
+            true => Ok(()),
+            false => Err(refused(&node.endpoint(), "it does not know the cluster yet")),
+        })?;
+        let map = slot_map(&members[0], members)?;
+        for donor in members {
+            let slots = map.slots_of(&donor.name);
+            move_slots(donor, node, &slots[..slots.len() / (map.shards.len() + 1)], retry)?;
+        }
+        Ok(())
+    }
+
+    fn remove(&self, node: &Site, is_down: bool, others: &[Site], retry: &Retry) -> Result<(), Error> {
+        let all = [others, std::slice::from_ref(node)].concat();
+        let map = slot_map(&others[0], &all)?;
+        let slots = map.slots_of(&node.name);
+        if !slots.is_empty() {
+            let heirs: Vec<&Site> = others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
+            if is_down || heirs.is_empty() {
+                let message = format!("{} is a primary, and cannot hand its slots to another", node.name);
+                return Err(error(ErrorCode::NodeState, message, "kill it, and wait failover first"));
+            }
+            check_can_move_slots(node)?;
+            for (heir, share) in heirs.iter().zip(slots.chunks(slots.len().div_ceil(heirs.len()))) {
+                move_slots(node, heir, share, retry)?;
+            }
+        }
+
+        // A replica cannot forget its primary. It turns to the node that has taken the last slot.
+        for other in others {
+            retry.until(|| match slot_map(other, &all)?.members.contains(&node.endpoint()) {
+                true => cluster_command(other, &["FORGET", &id(node)]),
+                false => Ok(()),
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the id of a node: 40 hexadecimal digits.
+fn id(node: &Site) -> String {
+    format!("{:040x}", xxh3_128(node.directory.as_os_str().as_encoded_bytes()))
+}
+
+fn open(node: &Site) -> Result<Connection, Error> {
+    Connection::open(&node.endpoint(), &Access::new(ADMIN_TIMEOUT))
+}
+
+fn cluster_command(node: &Site, words: &[&str]) -> Result<(), Error> {
+    open(node)?.ask(&[&["CLUSTER"], words].concat()).map(drop)
+}
+
+/// Returns the slots as `node` sees them, with the names of `members`.
+fn slot_map(node: &Site, members: &[Site]) -> Result<SlotMap, Error> {
+    let access = Access::new(ADMIN_TIMEOUT);
+    *locked(&access.endpoints) = members.iter().map(Site::endpoint).collect();
+    SlotMap::fetch(&mut open(node)?, &access)
+}
+
+/// Introduces a node to all `others`. Gossip would do that too, but takes seconds.
+fn meet(node: &Site, others: &[Site]) -> Result<(), Error> {
+    for other in others {
+        let [client, bus] = [other.client, other.peer].map(|port| port.advertised.to_string());
+        cluster_command(node, &["MEET", "127.0.0.1", &client, &bus])?;
+    }
+    Ok(())
+}
+
+/// Refuses older servers. There the client must move slot by slot and key by key, which takes minutes.
+fn check_can_move_slots(node: &Site) -> Result<(), Error> {
+    let info = open(node)?.text(&["INFO"])?;
+    let major = field(&info, "valkey_version").and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    if major >= Some(9) {
+        return Ok(());
+    }
+    Err(unsupported("only Valkey 9 and later can move slots to another node at once", "use --engine valkey"))
+}
+
+/// Moves ascending `slots` with their keys, and waits until the donor has given them up.
+fn move_slots(donor: &Site, receiver: &Site, slots: &[u16], retry: &Retry) -> Result<(), Error> {
+    let Some(first) = slots.first() else { return Ok(()) };
+    let ranges = slots.chunk_by(|slot, next| slot + 1 == *next);
+    let bounds: Vec<String> =
+        ranges.flat_map(|range| [range[0], range[range.len() - 1]]).map(|it| it.to_string()).collect();
+    let bounds: Vec<&str> = bounds.iter().map(String::as_str).collect();
+    let receiver_id = id(receiver);
+    let words = [&["MIGRATESLOTS", "SLOTSRANGE"], &bounds[..], &["NODE", &receiver_id]].concat();
+
+    // The donor refuses this while it does not know the receiver, and while it moves these slots already.
+    retry.until(|| {
+        if !slot_map(donor, std::slice::from_ref(donor))?.slots_of(&donor.name).contains(first) {
+            return Ok(());
+        }
+        cluster_command(donor, &words)?;
+        Err(refused(&donor.endpoint(), "it is still moving slots"))
+    })
+}

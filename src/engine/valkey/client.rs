@@ -1,0 +1,230 @@
+//! Sends each request to the primary of its key, and follows redirections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::connection::{Connection, Reply, UNEXPECTED};
+use super::slots::{SlotMap, field, normalized};
+use crate::api::{Error, ErrorCode, KeyAction, Scanned};
+use crate::engine::adapter::{Access, Answer, Client, Endpoint, NodeView, Request, error, refused, unconfirmed};
+
+pub struct ValkeyClient {
+    access: Arc<Access>,
+    /// The idle connections, by address.
+    connections: BTreeMap<String, Connection>,
+    /// The slots, until a request fails or is redirected.
+    map: Option<SlotMap>,
+    /// The index of the node that is asked for the slots first.
+    contact: usize,
+}
+
+/// The result of sending a request to one node.
+enum Attempt {
+    Done(Answer),
+    /// The node has not run it, and names another. With `is_temporary`, the slot is only on its way there.
+    Redirected {
+        to: Endpoint,
+        is_temporary: bool,
+    },
+}
+
+impl ValkeyClient {
+    pub fn new(access: Arc<Access>, number: usize) -> ValkeyClient {
+        ValkeyClient { access, connections: BTreeMap::new(), map: None, contact: number }
+    }
+
+    /// Runs commands on a connection to `node`. After an error the connection is closed, since a reply may still come.
+    fn with<T>(&mut self, node: &Endpoint, run: impl FnOnce(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
+        let idle = self.connections.remove(&node.address).filter(Connection::is_open);
+        let mut connection = idle.map_or_else(|| Connection::open(node, &self.access), Ok)?;
+        let result = run(&mut connection)?;
+        self.connections.insert(node.address.clone(), connection);
+        Ok(result)
+    }
+
+    /// Returns the slots. They come from a node that serves requests, if any does.
+    fn map(&mut self) -> Result<&SlotMap, Error> {
+        let access = Arc::clone(&self.access);
+        let mut fetched = self.map.take().ok_or(Error::NoNodes);
+        if fetched.is_err() {
+            for node in access.endpoints_from(self.contact) {
+                match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
+                    Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
+                    other => fetched = fetched.or(other),
+                }
+                self.contact += 1;
+            }
+        }
+        Ok(self.map.insert(fetched?))
+    }
+
+    /// Returns the node to ask first, and the answer as far as it is known beforehand.
+    fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
+        let map = self.map()?;
+        let unserved = || error(ErrorCode::NoNodes, "no node serves the slot of this key", "assign all slots first");
+        let shard = map.shard_of(request.key).ok_or_else(unserved)?;
+        // A failed primary leaves its shard. By the size of that shard, a quorum would silently need fewer answers.
+        let copies = map.shards.iter().map(|shard| shard.nodes.len()).max().unwrap_or(1);
+        let needed = request.level.need(copies);
+        let reachable = shard.nodes.len();
+        if needed > reachable {
+            let message = format!("{needed} nodes must confirm the write, but the key's shard has only {reachable}");
+            let hint = "restart its other nodes, or risk the write with a lower --consistency";
+            return Err(error(ErrorCode::NoQuorum, message, hint));
+        }
+        let node = request.via.as_ref().unwrap_or(&shard.nodes[0]).clone();
+        Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
+    }
+
+    fn send(&mut self, request: &Request) -> Result<Answer, Error> {
+        let access = Arc::clone(&self.access);
+        let (mut node, routed) = self.route(request)?;
+        let mut is_asking = false;
+        for _ in 0..MAX_REDIRECTIONS {
+            match self.with(&node, |connection| attempt(connection, &access, request, routed.needed, is_asking))? {
+                Attempt::Done(answer) => return Ok(Answer { replicas: routed.replicas, ..answer }),
+                Attempt::Redirected { to, is_temporary } => {
+                    self.map = None;
+                    node = to;
+                    is_asking = is_temporary;
+                }
+            }
+        }
+        Err(refused(&node, "the nodes redirect to each other"))
+    }
+}
+
+impl Client for ValkeyClient {
+    fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+        let had_map = self.map.is_some();
+        let result = self.send(request);
+        let Err(error) = &result else { return result };
+        self.map = None;
+        // Nothing was sent, and the slots may have changed since they were fetched.
+        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum].contains(&error.code());
+        if had_map && is_unsent { self.call(request) } else { result }
+    }
+
+    /// Finds only keys with a string, because no other type can be read with `get`.
+    fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
+        self.map = None;
+        let pattern = format!("{prefix}*");
+        // A scan may return a key twice.
+        let mut found = BTreeSet::new();
+        for shard in self.map()?.shards.clone() {
+            self.with(&shard.nodes[0], |connection| {
+                let mut cursor = "0".to_owned();
+                loop {
+                    let page =
+                        connection.ask(&["SCAN", &cursor, "MATCH", &pattern, "COUNT", "1000", "TYPE", "string"])?;
+                    let Reply::Array(page) = page else { return Err(refused(&connection.node, UNEXPECTED)) };
+                    let [Reply::BulkString(next), Reply::Array(keys)] = &page[..] else {
+                        return Err(refused(&connection.node, UNEXPECTED));
+                    };
+                    found.extend(keys.iter().filter_map(|key| Some(bulk(key)?.to_vec())));
+                    cursor = String::from_utf8_lossy(next).into_owned();
+                    if cursor == "0" {
+                        return Ok(());
+                    }
+                }
+            })?;
+        }
+        Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
+    }
+
+    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
+        let access = Arc::clone(&self.access);
+        let (info, keys, map) = self.with(node, |connection| {
+            Ok((connection.text(&["INFO"])?, connection.ask(&["DBSIZE"])?, SlotMap::fetch(connection, &access)?))
+        })?;
+
+        let is_replica = field(&info, "role") == Some("slave");
+        Ok(NodeView {
+            // Valkey also reports the version of Redis that it is compatible with.
+            version: field(&info, "valkey_version").or(field(&info, "redis_version")).unwrap_or_default().to_owned(),
+            role: if is_replica { "replica" } else { "primary" },
+            keys: if let Reply::Integer(keys) = keys { keys.unsigned_abs() } else { 0 },
+            bytes: field(&info, "used_memory").and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
+            is_ready: map.is_ok && (!is_replica || field(&info, "master_link_status") == Some("up")),
+            members: map.members.clone(),
+            suspected: Vec::new(),
+            leader: None,
+            groups: map.shards.iter().map(|shard| shard.names()).collect(),
+            placement: Box::new(move |key| map.shard_of(key).map(|shard| shard.names()).unwrap_or_default()),
+        })
+    }
+}
+
+/// Sends a request to one node. A write then waits until `needed` nodes have it.
+fn attempt(
+    connection: &mut Connection,
+    access: &Access,
+    request: &Request,
+    needed: usize,
+    is_asking: bool,
+) -> Result<Attempt, Error> {
+    // A replica serves reads only after READONLY. A server outside a cluster answers that with an error, and needs none.
+    let reads_any_copy = request.via.is_some() && !request.is_write();
+    if reads_any_copy {
+        connection.send(&["READONLY"], false)?;
+    }
+    if is_asking {
+        connection.ask(&["ASKING"])?;
+    }
+    let reply = connection.send(&command(request), request.is_write())?;
+    if reads_any_copy {
+        connection.send(&["READWRITE"], false)?;
+    }
+
+    let existed = match &reply {
+        Reply::Error(why) => {
+            let [kind @ ("MOVED" | "ASK"), _slot, address] = why.split(' ').collect::<Vec<_>>()[..] else {
+                return Err(connection.refusal(why));
+            };
+            let to = access.endpoint_at(&normalized(address, &connection.node));
+            return Ok(Attempt::Redirected { to, is_temporary: kind == "ASK" });
+        }
+        Reply::Integer(deleted) => *deleted > 0,
+        Reply::Null => request.only_if_absent,
+        _ => false,
+    };
+    if request.is_write() && needed > 1 {
+        wait_for_replicas(connection, access, needed)?;
+    }
+    let acks = vec![connection.node.name.clone()];
+    Ok(Attempt::Done(Answer { value: bulk(&reply).map(Into::into), existed, acks, needed, replicas: Vec::new() }))
+}
+
+fn command(request: &Request) -> Vec<Vec<u8>> {
+    let key = request.key.bytes().to_vec();
+    let KeyAction::Put(value) = request.action else {
+        return vec![if request.is_write() { "DEL" } else { "GET" }.into(), key];
+    };
+    let mut words = vec!["SET".into(), key, value.to_vec()];
+    if let Some(ttl) = request.ttl {
+        words.extend(["PX".into(), ttl.0.div_ceil(1_000).to_string().into()]);
+    }
+    if request.only_if_absent {
+        words.push("NX".into());
+    }
+    words
+}
+
+/// Sends WAIT, which covers the earlier writes of the same connection. If it fails, they stay written on the primary.
+fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize) -> Result<(), Error> {
+    // The reply must come before the timeout of the socket. Zero would mean for ever.
+    let milliseconds = (access.timeout.0 * 3 / 4).div_ceil(1_000).max(1);
+    let why = match connection.send(&["WAIT", &(needed - 1).to_string(), &milliseconds.to_string()], true)? {
+        Reply::Integer(replicas) if replicas + 1 >= needed as i64 => return Ok(()),
+        Reply::Integer(replicas) => format!("only {} of the {needed} nodes needed have confirmed", replicas + 1),
+        Reply::Error(why) => why,
+        _ => UNEXPECTED.to_owned(),
+    };
+    Err(unconfirmed(&connection.node, why, true))
+}
+
+fn bulk(reply: &Reply) -> Option<&[u8]> {
+    if let Reply::BulkString(bytes) = reply { Some(bytes) } else { None }
+}
+
+const MAX_REDIRECTIONS: usize = 5;

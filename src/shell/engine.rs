@@ -1,0 +1,179 @@
+//! Commands on a real engine. Those that every backend has go to [`command::execute()`]; the others are here.
+
+mod reports;
+
+pub(super) use self::reports::{comparison, opening};
+use super::{Printer, check_range, verdict};
+use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode};
+use crate::command::grammar::FaultCommand;
+use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
+use crate::engine::{EngineCluster, PutMode};
+use crate::types::Time;
+
+/// Executes the command called `name`.
+pub(super) fn execute(
+    cluster: &mut EngineCluster,
+    name: &'static str,
+    command: Command,
+    output: &mut Printer,
+) -> Result<Response, CommandError> {
+    match answer(cluster, name, command, output) {
+        // These are not about the cluster, or the session acts on them.
+        Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_))) => Ok(response),
+        Ok(response) => Ok(Response::Live(Box::new(response))),
+        Err(CommandError::Cluster(Error::Unsupported { .. })) => {
+            Err(Error::Unsupported { what: name, on: cluster.kind.name(), instead: alternative(name) }.into())
+        }
+        // Ctrl-C does not stop a single request, so its error stays as it is.
+        Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
+            Err(CommandError::Stopped { command: name, holds: format!(": {}", error.diagnostic().message) })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn answer(
+    cluster: &mut EngineCluster,
+    name: &'static str,
+    command: Command,
+    output: &mut Printer,
+) -> Result<Response, CommandError> {
+    Ok(match command {
+        Command::Nodes | Command::Status { seen_by: None } => reports::nodes(cluster),
+        Command::Show | Command::Stats => reports::load(cluster),
+        Command::Where { key, .. } => reports::placement(&key, &cluster.replicas(&key)?),
+        Command::Leader => reports::leader(&cluster.leader()?),
+        Command::Restart { id } => reports::running(&id, cluster.restart(&id)?),
+        Command::Fault(FaultCommand::Resume { id }) => {
+            cluster.faults()?.resume_node(&id)?;
+            reports::running(&id, true)
+        }
+        Command::AddNode { id, weight: 1.0, via: None } => {
+            let movement = cluster.add_node(&id)?;
+            reports::moved(cluster, "added", &id, movement)
+        }
+        Command::RemoveNode { ids, force } if ids.len() == 1 => {
+            let movement = cluster.remove_node(&ids[0], force)?;
+            reports::moved(cluster, "removed", &ids[0], movement)
+        }
+        Command::Advance { .. } if name == "wait" => {
+            let (heads, took) = cluster.wait_until_settled()?;
+            reports::settled(cluster.kind, &heads, took)
+        }
+        Command::Advance { duration } => {
+            // Drawing a bar never fails.
+            if !cluster.wait(duration, &mut |waited| _ = output.bar(Milestone::Advanced(waited, duration))) {
+                return Err(CommandError::Stopped { command: name, holds: String::new() });
+            }
+            reports::waited(duration)
+        }
+        Command::Clients(options) => {
+            report_clients(cluster.take_clients(), output)?;
+            cluster.start_clients(options)?;
+            Response::ClientsStarted { options, until: options.duration }
+        }
+        Command::Check { .. } => check(cluster, output)?,
+        Command::Benchmark { ops } => benchmark(cluster, ops)?,
+        command => shared(cluster, command, output)?,
+    })
+}
+
+/// Executes a command as on any backend.
+fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printer) -> Result<Response, CommandError> {
+    match &mut command {
+        Command::Consistency { read, write } => cluster.check_levels(*read, *write)?,
+        Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 => {
+            cluster.check_local()?;
+            let names = cluster.addresses().into_iter().map(|(name, _)| name);
+            let others: Vec<String> = names.filter(|name| !sides[0].contains(name)).collect();
+            if others.is_empty() {
+                return Err(UsageError::NoOtherSide.into());
+            }
+            sides.push(others);
+        }
+        Command::Dump { .. } if cluster.directory().is_none() => {
+            output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
+        }
+        Command::Fill { .. } => cluster.put_mode = PutMode::Scratch,
+        Command::Load { overwrites: false, .. } => cluster.put_mode = PutMode::KeepExisting,
+        _ => {}
+    }
+
+    let loaded = |progress| Response::Live(Box::new(Response::Loaded(progress)));
+    let response = command::execute(cluster, command, &mut |milestone| output.progress(milestone, loaded));
+    cluster.put_mode = PutMode::Plain;
+    match response? {
+        Response::Filled { keys, took, .. } => Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() }),
+        response => Ok(response),
+    }
+}
+
+/// Prints the report of clients, if there is one.
+pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
+    let Some(report) = report else { return Ok(()) };
+    output.answer("clients", &Response::Live(Box::new(Response::ClientsEnded(report))))
+}
+
+/// Waits for the clients, reads every key of the history once more, and judges the history.
+pub(super) fn check(cluster: &mut EngineCluster, output: &mut Printer) -> Result<Response, CommandError> {
+    report_clients(cluster.finish_clients(), output)?;
+    // Just after a heal, the old primary may still serve a value that it is about to lose.
+    if cluster.is_healed()
+        && let Err(unsettled) = cluster.wait_until_settled()
+    {
+        output.note(&unsettled.diagnostic().message);
+    }
+
+    let keys = cluster.recorded_keys();
+    let mut read = 0;
+    let mut timeouts = 0;
+    for (done, key) in (0..).zip(&keys) {
+        if cluster.must_stop() {
+            return Err(CommandError::Stopped { command: "check", holds: ": nothing was judged".to_owned() });
+        }
+        // Without a limit, a cluster that is down would take one timeout for each key.
+        if timeouts == MAX_TIMEOUTS {
+            break;
+        }
+        output.bar(Milestone::Checked(done, keys.len() as u64))?;
+        match cluster.read_back(key) {
+            Ok(_) => read += 1,
+            Err(error) => timeouts += u32::from(error.code() == ErrorCode::Timeout),
+        }
+    }
+    Ok(verdict::judge(&cluster.history(), keys.len() - read))
+}
+
+fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, CommandError> {
+    if let Some(ops) = ops {
+        check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_BENCHMARK_OPS)?;
+    }
+    let duration = if ops.is_some() { Time::NEVER } else { Time::SECOND };
+    let workloads =
+        WORKLOADS.map(|(_, reads)| ClientsOptions { clients: BENCHMARK_CLIENTS, reads, level: None, duration });
+    let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
+    if cluster.must_stop() {
+        return Err(CommandError::Stopped { command: "benchmark", holds: String::new() });
+    }
+    Ok(reports::benchmark(cluster, WORKLOADS.map(|(name, _)| name).into_iter().zip(&reports)))
+}
+
+/// Returns what to do instead of a command that no engine has.
+fn alternative(command: &str) -> &'static str {
+    match command {
+        "addnode" => "omit --weight and --via: only kvsim's ring has them",
+        "removenode" => "remove one node at a time",
+        "show" | "keys" => "omit the argument, or use where KEY and get KEY --via NODE",
+        "status" | "members" | "metrics" | "ring" => "use nodes, stats or where KEY",
+        "back" | "goto" | "step" | "clock" => "real nodes run in real time: advance D waits",
+        "repair" => "use heal or restart, then wait failover",
+        _ => "run kvsim in your shell to use it on a simulated cluster",
+    }
+}
+
+/// The number of reads of a `check` that may time out.
+const MAX_TIMEOUTS: u32 = 10;
+/// The workloads of a benchmark, each with its share of reads. The writes come first, so that the reads find values.
+const WORKLOADS: [(&str, f64); 3] = [("write", 0.0), ("read", 1.0), ("mixed", 0.5)];
+const BENCHMARK_CLIENTS: usize = 8;
+const MAX_BENCHMARK_OPS: usize = 10_000_000;

@@ -1,0 +1,175 @@
+//! The answers that only a real engine gives, as [`Findings`].
+
+use serde_json::{Value, json};
+
+use crate::api::{Backend, ClientsReport, OperationMetrics};
+use crate::command::findings::{Figure, FigureTable, Findings};
+use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};
+use crate::command::{Response, escape};
+use crate::engine::{EngineCluster, EngineKind, EngineNode, Movement};
+use crate::history::Verdict;
+use crate::types::Time;
+
+/// Returns the first lines of a session: the engine, and the addresses at which other programs can reach it.
+pub fn opening(cluster: &mut EngineCluster) -> Vec<String> {
+    let addresses = cluster.addresses();
+    let place = match cluster.directory() {
+        Some(directory) => format!("on this machine, until the session ends; files in {}", escape::path(directory)),
+        None => format!("not started by kvsim; its own keys begin with {}", cluster.prefix),
+    };
+    let nodes = plural(addresses.len(), "node");
+    let first = format!("{}, {nodes}, consistency {}; {place}", title(cluster), levels(cluster));
+    let line = |(name, address): (String, String)| if name == address { name } else { format!("{name} {address}") };
+    vec![first, Vec::from_iter(addresses.into_iter().map(line)).join(", ")]
+}
+
+fn title(cluster: &EngineCluster) -> String {
+    format!("{} {}", cluster.kind.name(), cluster.version)
+}
+
+fn levels(cluster: &mut EngineCluster) -> String {
+    cluster.administration().map(|administration| administration.default_levels().to_string()).unwrap_or_default()
+}
+
+pub fn nodes(cluster: &mut EngineCluster) -> Response {
+    let nodes = cluster.nodes();
+    let row = |node: &EngineNode| [identity(node), vec![Figure::words("address", "address", &node.address)]].concat();
+    let up = nodes.iter().filter(|node| node.state == "up").count();
+    let headline = format!("{}: {up} of {} up", title(cluster), plural(nodes.len(), "node"));
+    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::new())
+}
+
+/// Answers `show` and `stats`.
+pub fn load(cluster: &mut EngineCluster) -> Response {
+    let nodes = cluster.nodes();
+    let size = match cluster.kind {
+        EngineKind::Etcd => "database size",
+        EngineKind::Valkey | EngineKind::Redis => "memory",
+        EngineKind::Kvsim => "log size",
+    };
+    let row = |node: &EngineNode| {
+        let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
+            Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
+        };
+        let copies = figure("keys", "copies", node.report.map(|(_, keys, _)| keys), grouped);
+        [identity(node), vec![copies, figure("bytes", size, node.report.map(|(.., size)| size), bytes)]].concat()
+    };
+
+    let reports: Vec<u64> = nodes.iter().filter_map(|node| Some(node.report?.1)).collect();
+    let headline = format!("{} on {}", counted(reports.iter().sum(), "copy"), plural(reports.len(), "node"));
+    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::new())
+}
+
+fn identity(node: &EngineNode) -> Vec<Figure> {
+    let role = node.report.map(|(role, ..)| role);
+    let role = Figure::new("role", "role", role, role.unwrap_or("?"));
+    vec![Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state), role]
+}
+
+pub fn placement(key: &[u8], replicas: &[String]) -> Response {
+    let nodes = if replicas.is_empty() { "no node".to_owned() } else { replicas.join(" ") };
+    line(format!("{} belongs on {nodes}", escape::word(key)), vec![("replicas", json!(replicas))])
+}
+
+pub fn leader(leader: &str) -> Response {
+    line(format!("{leader} is the leader"), vec![("leader", json!(leader))])
+}
+
+/// Answers `restart` and `resume`.
+pub fn running(node: &str, answers: bool) -> Response {
+    let state = if answers { "is up" } else { "is running, but does not answer yet: it may be waiting for a majority" };
+    line(format!("{node} {state}"), vec![("node", json!(node)), ("answers", json!(answers))])
+}
+
+pub fn waited(duration: Time) -> Response {
+    line(format!("waited {}", timespan(duration)), vec![("took_us", json!(duration))])
+}
+
+pub fn settled(kind: EngineKind, heads: &[String], took: Time) -> Response {
+    let state = match (kind, heads) {
+        (EngineKind::Etcd | EngineKind::Kvsim, _) => format!("the leader is {}", heads.join(" ")),
+        (_, [primary]) => format!("the primary is {primary}"),
+        _ => format!("the primaries are {}", heads.join(" ")),
+    };
+    line(format!("{state}, after {}", timespan(took)), vec![("nodes", json!(heads)), ("took_us", json!(took))])
+}
+
+/// Answers `addnode` and `removenode`.
+pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement) -> Response {
+    let Movement { keys, moved, on_ring, replicas } = movement;
+    let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
+    let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
+    let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
+    let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
+    if let Some((_, address)) = cluster.addresses().into_iter().find(|(name, _)| name == node) {
+        let role = if cluster.kind == EngineKind::Valkey { ", as a primary without a replica" } else { "" };
+        remarks.push(format!("{node} listens on {address}{role}"));
+    }
+
+    let fields =
+        vec![("node", json!(node)), ("keys", json!(keys)), ("moved", json!(moved)), ("on_ring", json!(on_ring))];
+    let headline = format!("Node {verb}: {node}; {copied}");
+    Response::Findings(Box::new(Findings { headline, fields, remarks, ..Findings::default() }))
+}
+
+pub fn benchmark<'a>(
+    cluster: &mut EngineCluster,
+    runs: impl Iterator<Item = (&'a str, &'a ClientsReport)>,
+) -> Response {
+    let mut clients = 0;
+    let mut rows = Vec::new();
+    for (workload, report) in runs {
+        clients = report.clients;
+        for metrics in &report.operations {
+            let OperationMetrics { name, ok, failed, indeterminate, p50, p99, .. } = *metrics;
+            let time = |field, heading, time: Time| Figure::new(field, heading, time.0, timespan(time));
+            if ok + failed + indeterminate > 0 {
+                rows.push(vec![
+                    Figure::words("workload", "workload", workload),
+                    Figure::words("operation", "op", name),
+                    Figure::count("per_second", "ops/s", ok.saturating_mul(Time::SECOND.0) / report.took.0.max(1)),
+                    time("p50_us", "p50", p50),
+                    time("p99_us", "p99", p99),
+                    Figure::count("errors", "errors", failed + indeterminate),
+                ]);
+            }
+        }
+    }
+
+    let headline = format!("{} with {}, consistency {}", title(cluster), plural(clients, "client"), levels(cluster));
+    let mut remarks =
+        vec!["Each client waits for its answer. There are 1,000 keys, and values of about 12 bytes.".to_owned()];
+    if cluster.directory().is_some() {
+        remarks.push("The nodes and the clients share this machine, and all their traffic passes a proxy.".to_owned());
+    }
+    table(headline, "rows", rows, remarks)
+}
+
+/// Returns the table that ends a script on several engines: for each its name, its version and its verdict.
+pub fn comparison(runs: &[(&str, String, Verdict)]) -> Response {
+    let row = |(engine, version, verdict): &(&str, String, Verdict)| {
+        let is_linearizable = verdict.is_linearizable();
+        let word = is_linearizable.map_or("undecided", |is| if is { "yes" } else { "no" });
+        vec![
+            Figure::words("engine", "engine", engine),
+            Figure::words("version", "version", version),
+            Figure::count("acknowledged_writes", "writes\nacknowledged", verdict.done_writes),
+            Figure::count("indeterminate_writes", "writes\nindeterminate", verdict.indeterminate_writes),
+            Figure::count("lost_writes", "writes\nlost", verdict.anomalies.lost_writes),
+            Figure::count("stale_reads", "stale\nreads", verdict.anomalies.stale_reads),
+            Figure::new("linearizable", "linearizable", is_linearizable, word),
+        ]
+    };
+    let remark = "Each row is one run on one machine. A run can show a loss, but cannot prove that there is none.";
+    let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
+    table(headline, "rows", runs.iter().map(row).collect(), vec![remark.to_owned()])
+}
+
+fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Response {
+    Response::Findings(Box::new(Findings { headline, fields, ..Findings::default() }))
+}
+
+fn table(headline: String, field: &'static str, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Response {
+    let tables = vec![FigureTable { field, title: String::new(), key_columns: 1, rows }];
+    Response::Findings(Box::new(Findings { headline, tables, remarks, ..Findings::default() }))
+}

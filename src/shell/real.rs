@@ -1,0 +1,119 @@
+//! Sessions on real engines: `--connect`, and `--engine` with one engine or several.
+
+use std::env;
+
+use super::save::SaveTarget;
+use super::session::{Flow, Session, Subject};
+use super::{CtrlC, SessionOptions, SessionStatus, ShellError, engine, open, run_script, run_to_the_end};
+use crate::command::Response;
+use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
+use crate::history::Verdict;
+use crate::server::limits::descriptors_for_connections;
+
+/// Runs a session on a cluster that somebody else runs.
+pub fn run_connected(
+    url: &EngineUrl,
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ShellError> {
+    let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
+    let login = (variable("KVSIM_USER"), variable("KVSIM_PASSWORD"));
+    run_to_the_end(session(options, || Ok(EngineCluster::connect(url, login, settings)?))?, options)
+}
+
+/// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
+///
+/// With several engines, the script runs on each in turn, and a table of their verdicts follows.
+pub fn run_engines(
+    engines: &[Option<EngineKind>],
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ShellError> {
+    let options = &SessionOptions { directory: None, ..options.clone() };
+    if let [engine] = engines {
+        return run_to_the_end(start(*engine, settings, options)?, options);
+    }
+
+    // One handler serves all sessions, because a process can install only one.
+    let interrupt = CtrlC::listen(None);
+    let mut status = SessionStatus::Done;
+    let mut runs = Vec::new();
+    for engine in engines {
+        let name = engine.map_or("sim", EngineKind::name);
+        options.printer().heading(name)?;
+        let mut session = start(*engine, settings, options)?;
+        session.set_interrupt(interrupt.clone());
+
+        let mut ran = run_script(&mut session, options, false);
+        if matches!(ran, Ok(Flow::Continue | Flow::Exit)) {
+            ran = final_verdict(&mut session).map(|verdict| {
+                let Some((version, verdict)) = verdict else { return Flow::Interrupted };
+                runs.push((name, version, verdict));
+                Flow::Exit
+            });
+        }
+        match session.end(ran, false)? {
+            SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
+            SessionStatus::Done => {}
+            failed => status = failed,
+        }
+    }
+
+    let mut output = options.printer();
+    output.heading("all")?;
+    output.answer("run", &engine::comparison(&runs))?;
+    let is_linearizable = runs.iter().all(|(.., verdict)| verdict.is_linearizable() == Some(true));
+    Ok(if is_linearizable { status } else { SessionStatus::Failed })
+}
+
+/// Checks the history, and returns the engine's version with the verdict. Returns `None` after Ctrl-C.
+fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, ShellError> {
+    let (version, checked) = match &mut session.subject {
+        Subject::Engine(cluster) => (cluster.version.clone(), engine::check(cluster, &mut session.output)),
+        Subject::Simulated(simulated) => {
+            (env!("CARGO_PKG_VERSION").to_owned(), simulated.check_history(&mut session.output))
+        }
+        Subject::Live(_) => return Ok(None),
+    };
+    if session.interrupt.is_set() {
+        return Ok(None);
+    }
+    let response = checked?;
+    session.output.answer("check", &response)?;
+    Ok(if let Response::Judged { verdict, .. } = response { Some((version, *verdict)) } else { None })
+}
+
+fn start(
+    engine: Option<EngineKind>,
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<Session, ShellError> {
+    let Some(kind) = engine else { return open::session(options, options.printer()) };
+    session(options, || {
+        options.printer().notice(&format!("starting {} ..", kind.name()));
+        Ok(EngineCluster::start(kind, settings)?)
+    })
+}
+
+/// Opens a session on the cluster that `open` returns, and prints its first lines.
+fn session(
+    options: &SessionOptions,
+    open: impl FnOnce() -> Result<EngineCluster, ShellError>,
+) -> Result<Session, ShellError> {
+    let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, None)).transpose()?;
+    target.as_ref().map_or(Ok(()), SaveTarget::check_for_engine)?;
+    descriptors_for_connections(WANTED_DESCRIPTORS);
+    let mut cluster = open()?;
+
+    let mut output = options.printer();
+    let suggestions = "Try: put apple red; partition @primary:apple; put apple green --via @last; \
+                       wait failover; heal; check. More: kvsim guide engines";
+    output.greet(&engine::opening(&mut cluster), &[], options.is_interactive().then(|| suggestions.to_owned()));
+    let mut session = Session::new(Subject::Engine(Box::new(cluster)), output);
+    session.save_at_end = target;
+    session.trusts_scripts = options.trusts_scripts;
+    Ok(session)
+}
+
+/// Enough for the most clients on the most nodes, with three descriptors for each connection through a proxy.
+const WANTED_DESCRIPTORS: usize = 8_192;

@@ -1,0 +1,180 @@
+//! Tests `--engine` and `--connect` with the real programs.
+//!
+//! A test that needs another store than kvsim is ignored, and says why. `.ci/test-engines` installs the stores and runs
+//! these tests too. They assert counts, never times.
+
+#![cfg(all(unix, feature = "cli"))]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+mod cleanup;
+mod connect;
+mod failover;
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::cli::{self, kvsim, text};
+
+#[test]
+fn kvsim_processes_serve_the_prompt() {
+    serves_the_prompt("kvsim");
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_serves_the_prompt() {
+    serves_the_prompt("etcd");
+}
+
+#[test]
+#[ignore = "needs Valkey: .ci/test-engines runs it"]
+fn valkey_serves_the_prompt() {
+    serves_the_prompt("valkey");
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn redis_serves_the_prompt() {
+    serves_the_prompt("redis");
+}
+
+fn serves_the_prompt(engine: &str) {
+    let data = "fill 20; put apple red --consistency quorum; where apple";
+    let faults = "kill @primary:apple; wait failover; get apple; restart @last; wait failover";
+    let run = Run::new(engine, &format!("{data}; {faults}; del key1; get key1; nodes; clients 2 --for 300ms; check"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!(run.field("get", "value"), [json!("red"), Value::Null]);
+    assert!(run.last("nodes")["nodes"].as_array().unwrap().iter().all(|node| node["state"] == "up"));
+    let verdict = run.last("check");
+    assert_eq!(verdict["linearizable"], true);
+    assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
+}
+
+#[test]
+fn partition_cuts_kvsim_processes() {
+    let cut = "partition node3; put apple green --via node3; put plum blue --via node3 --consistency one; advance 5s";
+    let run = Run::with(
+        &["--engine", "kvsim", "--timeout", "3s"],
+        &format!("{cut}; heal; wait failover; get plum --consistency all"),
+    );
+    assert!(matches!(run.codes()[..], ["KV-E201" | "KV-E202"]), "{:?}", run.errors);
+    assert_eq!(run.last("get")["value"], "blue");
+}
+
+#[test]
+fn kvsim_processes_move_what_the_ring_says() {
+    let (added, removed) = grow_and_shrink("kvsim");
+    assert_eq!((&added["moved"], &removed["moved"]), (&added["on_ring"], &removed["on_ring"]));
+    assert_eq!(added["moved"], 161);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_copies_all_keys_to_a_new_node() {
+    let (added, removed) = grow_and_shrink("etcd");
+    assert_eq!([&added["moved"], &added["on_ring"], &removed["moved"]], [200, 161, 0]);
+}
+
+#[test]
+#[ignore = "needs Valkey: .ci/test-engines runs it"]
+fn valkey_moves_a_quarter_to_a_fourth_primary() {
+    let (added, removed) = grow_and_shrink("valkey");
+    assert!((40..=60).contains(&added["moved"].as_u64().unwrap()), "{added}");
+    assert_eq!(removed["moved"], added["moved"]);
+}
+
+/// Adds a node to 200 keys and removes it again. No key may be lost. Returns both answers.
+fn grow_and_shrink(engine: &str) -> (Value, Value) {
+    let run = Run::new(engine, "fill 200; addnode n9; removenode n9; check");
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!([&run.last("check")["linearizable"], &run.last("check")["done"]], [&json!(true), &json!(400)]);
+    (run.last("addnode").clone(), run.last("removenode").clone())
+}
+
+#[test]
+fn impossible_commands_are_refused() {
+    let run = Run::new("kvsim", "drop 10%; skew node1 1s; kill node1 --power-loss; back; put a 1");
+    assert_eq!(run.codes(), ["KV-E147"; 4]);
+}
+
+#[test]
+fn saved_history_gets_the_same_verdict() {
+    let folder = tempfile::tempdir().unwrap();
+    let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; get a --via node3 --consistency one";
+    let commands = format!("{stale}; heal; wait failover; check --history; save h.edn; save h.history.jsonl");
+    for engine in ["sim", "kvsim"] {
+        let folder = tempfile::tempdir_in(&folder).unwrap();
+        let run = Run::in_folder(folder.path(), &["--engine", engine, "--timeout", PATIENT], &commands);
+        assert_eq!(run.last("check")["stale_reads"], 1, "{engine}");
+        for file in ["h.edn", "h.history.jsonl"] {
+            let output = kvsim(folder.path()).args(["check", file, "--format", "json"]).output().unwrap();
+            assert_eq!(cli::parsed(&text(&output.stdout))["violations"], run.last("check")["violations"]);
+        }
+    }
+}
+
+#[test]
+fn e149_missing_program_names_its_package() {
+    let output = kvsim(&std::env::temp_dir()).args(["--engine", "etcd", "-c", "nodes"]).env("PATH", "").output();
+    let stderr = text(&output.unwrap().stderr);
+    assert!(stderr.contains("KV-E149") && stderr.contains("sudo apt install etcd-server"), "{stderr}");
+}
+
+#[test]
+fn e149_corrected_setting_is_passed_on() {
+    let wrong = Run::with(&["--engine", "kvsim", "--set", "max-value=many"], "nodes");
+    assert_eq!(wrong.codes(), ["KV-E149"]);
+    wrong.assert_advises("correct or omit --set");
+    let right = Run::with(&["--engine", "kvsim", "--set", "max-value=2", "--timeout", PATIENT], "put a 12; put a 123");
+    assert_eq!(right.codes(), ["KV-E131"]);
+}
+
+/// The answers and the errors of a session.
+struct Run {
+    answers: Vec<Value>,
+    errors: Vec<Value>,
+}
+
+impl Run {
+    fn new(engine: &str, commands: &str) -> Run {
+        Run::with(&["--engine", engine, "--timeout", PATIENT], commands)
+    }
+
+    fn with(flags: &[&str], commands: &str) -> Run {
+        Run::in_folder(&std::env::temp_dir(), flags, commands)
+    }
+
+    fn in_folder(folder: &Path, flags: &[&str], commands: &str) -> Run {
+        Run::of(kvsim(folder).args(flags).args(["-c", commands]))
+    }
+
+    fn of(command: &mut assert_cmd::Command) -> Run {
+        let output = command.args(["--format", "json"]).output().unwrap();
+        Run { answers: cli::objects(&output.stdout), errors: cli::objects(&output.stderr) }
+    }
+
+    /// Returns a field of each answer to a command.
+    fn field(&self, command: &str, field: &str) -> Vec<Value> {
+        self.answers.iter().filter(|answer| answer["command"] == command).map(|answer| answer[field].clone()).collect()
+    }
+
+    #[track_caller]
+    fn last(&self, command: &str) -> &Value {
+        let answer = self.answers.iter().rfind(|answer| answer["command"] == command);
+        answer.unwrap_or_else(|| panic!("{command} has no answer: {:?}", self.errors))
+    }
+
+    #[track_caller]
+    fn assert_advises(&self, advice: &str) {
+        assert!(self.errors[0]["message"].as_str().unwrap().contains(advice), "{:?}", self.errors);
+    }
+
+    fn codes(&self) -> Vec<&str> {
+        self.errors.iter().map(|error| error["code"].as_str().unwrap()).collect()
+    }
+}
+
+/// A timeout that a busy machine does not reach.
+const PATIENT: &str = "20s";
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");

@@ -1,0 +1,181 @@
+//! `--connect`: the prompt on a server that the test runs. kvsim must leave that server's keys alone.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::{PATIENT, Run};
+use crate::cli::{kvsim, text};
+
+/// `kvsim serve --fast` is the embedded store.
+#[test]
+fn embedded_store_keeps_its_keys() {
+    keeps_its_keys(&Server::kvsim());
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_keeps_its_keys() {
+    keeps_its_keys(&Server::etcd("etcd", "http", ""));
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn redis_keeps_its_keys() {
+    keeps_its_keys(&Server::start("redis", "redis-server --port PORT"));
+}
+
+fn keeps_its_keys(server: &Server) {
+    server.run("put key1 mine; put client:1 mine; dump before.tsv");
+    let run = server.run("fill 5; clients 2 --for 300ms; check; benchmark 20");
+    assert_eq!((run.codes(), &run.last("check")["linearizable"]), (vec![], &json!(true)));
+    assert!(run.last("check")["keys"].as_u64().unwrap() > 5);
+
+    let refused =
+        server.run("kill @primary:a; partition @primary:a; addnode n; removenode @primary:a; clear --data --yes");
+    assert_eq!(refused.codes(), ["KV-E147"; 5]);
+    server.run("fill 2; dump after.tsv");
+    let dump = |name| fs::read_to_string(server.folder.path().join(name)).unwrap();
+    assert!(dump("before.tsv").contains("key1\tmine"));
+    assert_eq!(dump("after.tsv"), dump("before.tsv"));
+
+    fs::write(server.folder.path().join("keys.tsv"), "new\t1\nkey1\ttheirs\n").unwrap();
+    let loaded = server.run("load keys.tsv; get new; get key1");
+    assert_eq!((loaded.codes(), loaded.field("get", "value")), (vec!["KV-E138"], vec![json!("1"), json!("mine")]));
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn replica_leads_to_its_primary() {
+    let primary = Server::start("redis", "redis-server --port PORT");
+    let (_, port) = primary.url.rsplit_once(':').unwrap();
+    let replica = Server::start("redis", &format!("redis-server --port PORT --replicaof 127.0.0.1 {port}"));
+    assert_eq!(replica.run("put a 1").codes(), [""; 0]);
+    assert_eq!(primary.run("get a").last("get")["value"], "1");
+}
+
+#[test]
+fn history_without_operations_is_not_called_linearizable() {
+    let server = Server::kvsim();
+    server.run("put old 1");
+    let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "get old; check"]).output().unwrap();
+    assert!(text(&output.stdout).contains("nothing to judge"), "{output:?}");
+}
+
+#[test]
+fn password_in_a_url_is_not_repeated() {
+    let url = "redis://:sesame@host";
+    for arguments in [&[url][..], &["--connect", url], &["--engine", url], &["client", url]] {
+        let output = kvsim(&std::env::temp_dir()).args(arguments).output().unwrap();
+        assert!(!output.status.success() && !text(&output.stderr).contains("sesame"), "{output:?}");
+    }
+}
+
+#[test]
+fn e138_overwrite_replaces_values() {
+    let server = Server::kvsim();
+    let refused = server.run("put a 1; dump a.tsv; load a.tsv; put a 2; load a.tsv");
+    assert_eq!(refused.codes(), ["KV-E138"]);
+    refused.assert_advises("--overwrite");
+    assert_eq!(server.run("load a.tsv --overwrite; get a").last("get")["value"], "1");
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn password_comes_from_the_environment() {
+    let server = Server::start("redis", "redis-server --port PORT --requirepass sesame");
+    for (password, is_right) in [("", false), ("not-sesame", false), ("sesame", true)] {
+        let mut command = kvsim(server.folder.path());
+        command.args(["--connect", &server.url, "-c", "put a 1; nodes; save h.edn"]).env("KVSIM_PASSWORD", password);
+        let output = command.output().unwrap();
+        let printed = text(&[output.stdout, output.stderr].concat());
+        assert_eq!([output.status.success(), !printed.contains("KV-E122")], [is_right; 2], "{printed}");
+        assert!(!printed.contains("sesame"), "{printed}");
+    }
+    assert!(!fs::read_to_string(server.folder.path().join("h.edn")).unwrap().contains("sesame"));
+}
+
+#[test]
+#[ignore = "needs etcd, Redis and a build with TLS: .ci/test-engines runs it"]
+fn tls_needs_a_trusted_certificate() {
+    let files = "--tls-cert-file server.crt --tls-key-file server.key --tls-auth-clients no";
+    let redis = Server::start("rediss", &format!("{CERTIFICATES} redis-server --port 0 --tls-port PORT {files}"));
+    let etcd = Server::etcd("etcds", "https", "--cert-file server.crt --key-file server.key");
+    for server in [redis, etcd] {
+        let run = |authority| {
+            let mut command = assert_cmd::Command::new(std::env::var_os("KVSIM_WITH_TLS").unwrap());
+            command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "put a 1; get a"]);
+            Run::of(command.env("SSL_CERT_FILE", server.folder.path().join(authority)))
+        };
+        assert_eq!(run("ca.crt").last("get")["value"], "1");
+        run("other.crt").assert_advises("SSL_CERT_FILE");
+    }
+}
+
+/// Shell commands that make two authorities, and a server's certificate from the first.
+const CERTIFICATES: &str = r#"
+    new() { name=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -subj "/CN=$name" -keyout $name.key -out $name.crt "$@"; }
+    new ca; new other
+    new server -CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+"#;
+
+/// A server in a temporary directory.
+struct Server {
+    url: String,
+    process: Child,
+    folder: TempDir,
+}
+
+impl Server {
+    fn kvsim() -> Server {
+        Server::start(
+            "redis",
+            &format!("'{}' serve --fast --ephemeral --redis 127.0.0.1:PORT", env!("CARGO_BIN_EXE_kvsim")),
+        )
+    }
+
+    fn etcd(scheme: &str, protocol: &str, flags: &str) -> Server {
+        let url = format!("{protocol}://127.0.0.1:PORT");
+        let urls =
+            format!("--listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls http://127.0.0.1:0");
+        Server::start(scheme, &format!("{} etcd {urls} {flags}", if protocol == "https" { CERTIFICATES } else { "" }))
+    }
+
+    /// Runs a shell script whose last line starts a server on `PORT`.
+    fn start(scheme: &str, script: &str) -> Server {
+        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let script = script.replace("PORT", &address.port().to_string());
+        let (setup, server) = script.rsplit_once('\n').unwrap_or(("", &script));
+        let folder = tempfile::tempdir().unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("{setup}\nexec {server}")]).current_dir(&folder);
+        let process = shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let server = Server { url: format!("{scheme}://{address}"), process, folder };
+        assert!(eventually(|| TcpStream::connect(address).is_ok()), "{script}");
+        server
+    }
+
+    fn run(&self, commands: &str) -> Run {
+        Run::in_folder(self.folder.path(), &["--connect", &self.url, "--timeout", PATIENT], commands)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Returns true if a condition comes to hold within about a minute.
+#[expect(clippy::disallowed_methods, reason = "it waits for another process")]
+pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
+    (0..1_200).any(|_| {
+        std::thread::sleep(Duration::from_millis(50));
+        holds()
+    })
+}
