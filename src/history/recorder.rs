@@ -3,10 +3,10 @@
 //! A request gets the lowest number of a client that is not waiting. As in Jepsen, a client whose request was
 //! indeterminate is never used again, because that request may still be under way.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::{Action, Moment, Operation, Outcome};
-use crate::api::{Error, KeyAction, OpReport};
+use crate::api::{Error, ErrorCode, KeyAction, OpReport};
 use crate::types::{Key, Time, Value};
 
 /// A history that grows. The default has no room, and records nothing.
@@ -19,6 +19,8 @@ pub struct HistoryRecorder {
     /// The clients that are not waiting, and the number of all clients so far.
     idle: BTreeSet<u64>,
     clients: u64,
+    /// The keys of the operations, which share them. That makes a pass over a long history much faster.
+    keys: HashSet<Value>,
     /// The keys that were written with a TTL.
     expiring: BTreeSet<Value>,
     /// The bytes of memory that the operations take, and that they may take.
@@ -58,11 +60,16 @@ impl HistoryRecorder {
         if self.is_full() {
             return None;
         }
-        let key = Value::from(key.bytes());
+        let key = self.keys.get(key.bytes()).cloned().unwrap_or_else(|| {
+            let new = Value::from(key.bytes());
+            self.bytes += size_of::<Value>() + new.len();
+            self.keys.insert(new.clone());
+            new
+        });
         if ttl.is_some() {
             self.expiring.insert(key.clone());
         }
-        self.bytes += size_of::<Operation>() + key.len();
+        self.bytes += size_of::<Operation>();
         let action = match action {
             KeyAction::Get => Action::Read(None),
             KeyAction::Delete => Action::Write(None),
@@ -99,7 +106,8 @@ impl HistoryRecorder {
                     operation.action = Action::Read(read.value.clone());
                 }
             }
-            Err(error) if error.is_indeterminate() => return,
+            // A read that timed out has no effect, but the report of `clients` calls it indeterminate too.
+            Err(error) if error.is_indeterminate() || error.code() == ErrorCode::Timeout => return,
             Err(_) => operation.outcome = Outcome::Failed,
         }
         self.idle.insert(operation.client);
@@ -107,8 +115,7 @@ impl HistoryRecorder {
 
     /// Returns the keys of the operations, in byte order.
     pub fn keys(&self) -> Vec<Value> {
-        let keys: BTreeSet<&Value> = self.operations.iter().filter_map(|operation| operation.key.as_ref()).collect();
-        keys.into_iter().cloned().collect()
+        BTreeSet::from_iter(&self.keys).into_iter().cloned().collect()
     }
 
     /// Returns the history so far. A request without an answer is indeterminate.
@@ -120,7 +127,7 @@ impl HistoryRecorder {
             Action::Write(Some(value)) => Some((&operation.key, value)),
             _ => None,
         });
-        let written: BTreeSet<(&Option<Value>, &Value)> = writes.collect();
+        let written: HashSet<(&Option<Value>, &Value)> = writes.collect();
         let mut foreign = self.expiring.clone();
         for operation in &self.operations {
             if let Action::Read(Some(value)) = &operation.action

@@ -1,6 +1,6 @@
 //! Judges a whole history, key by key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::anomalies::{Anomalies, Outage, longest_outage};
 use super::search::{Budget, Decision, decide};
@@ -69,13 +69,13 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
         ..Verdict::default()
     };
 
-    let mut by_key: BTreeMap<&Option<Value>, Vec<&Operation>> = BTreeMap::new();
+    let mut by_key: HashMap<&Option<Value>, Vec<&Operation>> = HashMap::new();
     for operation in history {
         by_key.entry(&operation.key).or_default().push(operation);
     }
 
     let mut judged = 0;
-    for (key, operations) in by_key {
+    for (key, operations) in BTreeMap::from_iter(by_key) {
         judge_key(key, &operations, &mut verdict);
         judged += operations.len();
         progress(judged);

@@ -1,5 +1,7 @@
 //! Reads events in JSON Lines: one object on each line.
 
+use rayon::prelude::*;
+use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::{Datum, Event, MalformedHistory};
@@ -9,32 +11,58 @@ pub(super) fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {
-    for (line, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()) {
-        let malformed = |problem: String| MalformedHistory { line, problem };
-        if text.trim_start().starts_with('[') {
-            return Err(malformed("expected one JSON object on each line, not an array".to_owned()));
-        }
-        let mut fields = match serde_json::from_str(text) {
-            Ok(Json::Object(fields)) => fields,
-            Ok(_) => return Err(malformed("expected one JSON object on each line".to_owned())),
-            Err(error) => return Err(malformed(format!("invalid JSON at column {}", error.column()))),
-        };
-        if ["key", "value"].into_iter().filter_map(|name| fields.get(name)).any(has_rounded_number) {
-            return Err(malformed("a number has more than 64 bits, so it must be written as a string".to_owned()));
-        }
-
-        let mut field = |name| fields.get_mut(name).map_or(Datum::Missing, |json| datum(json.take()));
-        on_event(Event {
-            line,
-            process: field("process"),
-            kind: field("type"),
-            function: field("f"),
-            key: field("key"),
-            value: field("value"),
-            time: field("time"),
-        })?;
+    let lines: Vec<(usize, &str)> = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()).collect();
+    // Parsing takes longer than judging, so all cores do it.
+    for batch in lines.chunks(BATCH_LINES) {
+        let events: Vec<_> = batch.par_iter().map(|(line, text)| event(*line, text)).collect();
+        events.into_iter().try_for_each(|event| on_event(event?))?;
     }
     Ok(())
+}
+
+fn event(line: usize, text: &str) -> Result<Event, MalformedHistory> {
+    let malformed = |problem: String| MalformedHistory { line, problem };
+    match text.trim_start().chars().next() {
+        Some('{') => {}
+        Some('[') => return Err(malformed("expected one JSON object on each line, not an array".to_owned())),
+        _ => return Err(malformed("expected one JSON object on each line".to_owned())),
+    }
+    let Fields { process, kind, f, key, value, time } = serde_json::from_str(text).map_err(|error| {
+        let problem = if error.is_data() { "a field is repeated" } else { "invalid JSON" };
+        malformed(format!("{problem} at column {}", error.column()))
+    })?;
+    if key.is_rounded || value.is_rounded {
+        return Err(malformed("a number has more than 64 bits, so it must be written as a string".to_owned()));
+    }
+    let (process, kind, function) = (process.datum, kind.datum, f.datum);
+    Ok(Event { line, process, kind, function, key: key.datum, value: value.datum, time: time.datum })
+}
+
+/// The fields of a line that matter.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Fields {
+    process: Field,
+    #[serde(rename = "type")]
+    kind: Field,
+    f: Field,
+    key: Field,
+    value: Field,
+    time: Field,
+}
+
+/// The default stands for a missing field.
+#[derive(Deserialize, Default)]
+#[serde(from = "Json")]
+struct Field {
+    datum: Datum,
+    is_rounded: bool,
+}
+
+impl From<Json> for Field {
+    fn from(json: Json) -> Field {
+        Field { is_rounded: has_rounded_number(&json), datum: datum(json) }
+    }
 }
 
 /// Returns true if the parser may have rounded an integer. Two different values could then look the same.
@@ -61,3 +89,5 @@ fn datum(json: Json) -> Datum {
         }
     }
 }
+
+const BATCH_LINES: usize = 10_000;

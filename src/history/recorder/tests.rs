@@ -41,6 +41,14 @@ fn timeout_is_indeterminate_and_retires_client() {
 }
 
 #[test]
+fn read_that_timed_out_is_indeterminate() {
+    let mut recorder = HistoryRecorder::new(usize::MAX);
+    let timeout = Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
+    record(&mut recorder, "a", &KeyAction::Get, &Err(timeout));
+    assert_eq!(recorder.history().operations[0].outcome, Outcome::Indeterminate);
+}
+
+#[test]
 fn keys_with_ttl_or_foreign_value_are_left_out() {
     let mut recorder = HistoryRecorder::new(usize::MAX);
     record(&mut recorder, "foreign", &KeyAction::Get, &found(b"1"));
