@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Access, DoneWrites, NIL, ValueId, WritesByValue, running_max};
-use super::{Moment, Operation, Outcome};
+use super::{Action, Moment, Operation, Outcome};
 use crate::types::Time;
 
 /// The anomalies of a history.
@@ -47,7 +47,11 @@ impl Anomalies {
             }
         }
 
-        self.add_losses(&reads, &done_writes, &writes);
+        // If the last read has no answer, the one before it may only have been stale.
+        let tries = operations.iter().filter(|operation| matches!(operation.action, Action::Read(_)));
+        if tries.max_by_key(|read| read.start).is_some_and(|last| last.outcome == Outcome::Done) {
+            self.add_losses(&reads, &done_writes, &writes);
+        }
         wrong.into_iter().min_by_key(|accesses| accesses[0].start).unwrap_or_default()
     }
 
@@ -103,7 +107,7 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
     all
 }
 
-/// A time from a request until any request succeeded.
+/// A time in which clients tried, and no request succeeded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outage {
     /// The time of its start, on the clock of the history.
@@ -113,8 +117,8 @@ pub struct Outage {
 
 /// Returns the longest outage of `operations`, or `None` if there are none or they have no times.
 ///
-/// An outage ends with a success, or with the history. It begins with the success before, or with the first request
-/// after that if no client was waiting.
+/// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
+/// last failure, the time after that: nobody has seen the store then.
 pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>) -> Option<Outage> {
     let mut by_end: Vec<&Operation> = operations.collect();
     by_end.sort_by_key(|operation| operation.end);
@@ -124,12 +128,23 @@ pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>
     let mut first_request: Option<Moment> = None;
     let mut periods = by_end.split_inclusive(|operation| operation.outcome == Outcome::Done).rev().peekable();
     while let Some(period) = periods.next() {
-        first_request = period.iter().map(|operation| operation.start).chain(first_request).min();
         let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
-        let from = first_request.max(last_success)?;
-        let outage = Outage { from: from.time?, length: period.last()?.end.since(from)? };
-        if longest.is_none_or(|longest| outage.length >= longest.length) {
-            longest = Some(outage);
+        let (last, failures) = period.split_last()?;
+        let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
+        first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
+
+        let spans = match failures.last() {
+            Some(failure) if last.outcome == Outcome::Done && failure.end < waiting_since => {
+                &[(waiting_since, last.end), (first_request?, failure.end)][..]
+            }
+            _ => &[(first_request?, last.end)],
+        };
+        for (from, until) in spans {
+            let from = last_success.map_or(*from, |success| success.max(*from));
+            let outage = Outage { from: from.time?, length: until.since(from)? };
+            if longest.is_none_or(|longest| outage.length >= longest.length) {
+                longest = Some(outage);
+            }
         }
     }
     longest

@@ -36,11 +36,13 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     for (kind, outage) in [("read", verdict.read_outage), ("write", verdict.write_outage)] {
         if let Some(Outage { from, length }) = outage {
             let length = timespan(length);
-            out.dim(&format!("longest time without a successful {kind}: {length}, starting at {}", clock(from)));
+            out.dim(&format!("longest outage of {kind}s: {length}, starting at {}", clock(from)));
         }
     }
 
-    anomalies(out, &verdict.anomalies);
+    if verdict.done > 0 {
+        anomalies(out, &verdict.anomalies);
+    }
     for proof in &verdict.violations {
         violation(out, proof);
         if !is_own {
@@ -71,6 +73,12 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
     if stale_reads > 0 {
         let age = max_staleness.map_or(String::new(), |age| format!(" for up to {}", timespan(age)));
         out.line(&format!("{}: the value had been out of date{age}", counted(stale_reads, "stale read")));
+    }
+
+    let kinds = [(lost_writes, "lost writes"), (vanished_values, "vanished values"), (stale_reads, "stale reads")];
+    let absent = Vec::from_iter(kinds.into_iter().filter(|(count, _)| *count == 0).map(|(_, kind)| kind));
+    if !absent.is_empty() {
+        out.dim(&format!("none found: {}", absent.join(", ")));
     }
 }
 

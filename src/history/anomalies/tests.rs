@@ -31,6 +31,12 @@ fn last_read_shows_lost_writes() {
 }
 
 #[test]
+fn no_loss_is_certain_without_last_read() {
+    let unread = ended(Outcome::Failed, read(0, 7, 8));
+    assert_eq!(counts(&[write(1, 1, 2), write(2, 3, 4), read(1, 5, 6), unread]), [1, 0, 0]);
+}
+
+#[test]
 fn unacknowledged_value_can_vanish() {
     let unsure = ended(Outcome::Indeterminate, write(2, 3, 4));
     assert_eq!(counts(&[write(1, 1, 2), unsure.clone(), read(2, 5, 6), read(1, 7, 8)]), [0, 0, 1]);
@@ -64,7 +70,9 @@ fn outage_lasts_until_next_success() {
     let outage = |history: &[Operation]| longest_outage(history.iter()).map(|outage| (outage.from.0, outage.length.0));
     let failed = |start, end| ended(Outcome::Failed, write(1, start, end));
     assert_eq!(outage(&[]), None);
-    assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 29, 30)]), Some((10, 20)));
+    assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
+    let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
+    assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
     assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), Some((1, 3)), "no client was waiting in between");
     assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]), Some((10, 40)), "it ends with the history");
     assert_eq!(outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]), Some((3, 47)), "the first one waits");
