@@ -21,7 +21,7 @@ use clap_complete::Shell;
 use self::shared::{EngineChoice, SharedFlags};
 use crate::command::script_header::ScriptHeader;
 use crate::command::{FileAccess, escape, grammar, topics};
-use crate::engine::EngineUrl;
+use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
 use crate::remote;
 use crate::server::{node, redis};
@@ -135,6 +135,10 @@ struct Cli {
     #[arg(long, requires = "demo")]
     no_pause: bool,
 
+    /// With --connect: remove the keys that an earlier session has left, and exit
+    #[arg(long, value_name = "PREFIX", value_parser = parse_prefix, requires = "connect")]
+    remove_prefix: Option<String>,
+
     #[command(flatten)]
     shared: SharedFlags,
 }
@@ -231,6 +235,7 @@ impl Cli {
         let problem = match &self.action {
             // clap would repeat the URL in its error, and with it a password.
             _ if let Some(Err(problem)) = connect.as_deref().map(EngineUrl::parse) => &format!("--connect: {problem}"),
+            _ if self.remove_prefix.is_some() && is_script => "--remove-prefix cannot be used with a subcommand or -c",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }

@@ -31,6 +31,8 @@ mod tls;
 mod valkey;
 mod workload;
 
+use std::fmt;
+
 use self::adapter::Engine;
 pub use self::cluster::{EngineCluster, EngineNode, EngineSettings, Movement, PutMode};
 use crate::types::named_enum;
@@ -105,6 +107,22 @@ impl EngineUrl {
         } else {
             Err(FORM)
         }
+    }
+}
+
+impl fmt::Display for EngineUrl {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}{}://{}", self.kind.name(), if self.uses_tls { "s" } else { "" }, self.address)
+    }
+}
+
+/// Checks that a text is the prefix of a session's own keys, such as `kvsim:0123abcd:`. No other keys may be removed.
+pub fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    let number = text.strip_prefix("kvsim:").and_then(|rest| rest.strip_suffix(':'));
+    if number.is_some_and(|number| number.len() == 8 && number.bytes().all(|digit| digit.is_ascii_hexdigit())) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected the prefix that a session has shown in its first line, such as kvsim:0123abcd:")
     }
 }
 

@@ -63,7 +63,7 @@ fn partition_cuts_kvsim_processes() {
 }
 
 #[test]
-fn kvsim_processes_move_what_the_ring_says() {
+fn kvsim_processes_move_as_the_ring_does() {
     let (added, removed) = grow_and_shrink("kvsim");
     assert_eq!((&added["moved"], &removed["moved"]), (&added["on_ring"], &removed["on_ring"]));
     assert_eq!(added["moved"], 161);

@@ -20,13 +20,16 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the subcommand of arguments that have been checked.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
-    let Cli { action, commands, interactive, demo, no_pause, shared } = cli;
+    let Cli { action, commands, interactive, demo, no_pause, remove_prefix, shared } = cli;
     let session = |input| shared.session(input, format);
     let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
     let run_session = |options: &SessionOptions| {
         let engines: Vec<_> = shared.engine.iter().map(|choice| choice.0).collect();
         match shared.connect.as_deref().and_then(|url| EngineUrl::parse(url).ok()) {
+            Some(url) if let Some(prefix) = &remove_prefix => {
+                shell::remove_prefix(&url, prefix, &shared.engine_settings(), options)
+            }
             Some(url) => shell::run_connected(&url, &shared.engine_settings(), options),
             None if engines.is_empty() => shell::run(options),
             None => shell::run_engines(&engines, &shared.engine_settings(), options),

@@ -104,7 +104,7 @@ named_enum! {
         /// `on` or `off`.
         Switch = "on or off",
         /// The word `failover`.
-        Failover = "the word failover (to let time pass, type advance 5s)",
+        Failover = "the word failover; advance 5s lets time pass",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
         Sides = "a partition (node1; node1,node2 | node3; one way: node1 -> node2)",
         /// The faults that `heal` ends.
@@ -280,6 +280,8 @@ impl Flag {
 pub enum HelpSubject {
     /// The commands that a beginner needs.
     Basics,
+    /// Those that a beginner needs on a real engine.
+    Engine,
     /// All commands and terms.
     Everything,
     /// One command.

@@ -33,6 +33,27 @@ const MORE_HELP: [(&str, &str); 3] = [
     ("help put", "explain a command, with an example"),
     ("help quorum", "explain a term"),
 ];
+/// The first screen on a real engine, where some commands do other things than on a simulated cluster.
+const ON_ENGINES: [(&str, &str); 16] = [
+    ("put KEY VALUE", "write a key; get reads it, and del deletes it"),
+    ("where KEY", "name the replicas of a key"),
+    ("nodes", "show the nodes, with their roles and addresses"),
+    ("addnode ID", "add a node; removenode removes one"),
+    ("kill ID", "crash a node; restart starts it again"),
+    ("pause ID", "freeze a node; resume lets it go on"),
+    ("partition ID", "cut a node off from the others"),
+    ("latency D", "delay the messages between the nodes"),
+    ("heal", "end partitions and delays"),
+    ("wait failover", "wait until a failed node is replaced"),
+    ("clients N", "start clients that read and write in the background"),
+    ("advance D", "wait for some time"),
+    ("check", "look for lost writes and stale reads"),
+    ("save FILE", "save the history (.edn, .jsonl) or its verdict (.html)"),
+    ("exit", "leave"),
+    ("help COMMAND", "explain a command"),
+];
+const ABOUT_ENGINES: &str = "An ID can be a role: @leader, @primary:KEY, @replica:KEY or @last. kvsim breaks and resizes \
+    only a cluster that it has started. More, in your shell: kvsim guide engines";
 const EXAMPLE: &str = "Example: ";
 const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a command or a term.";
 
@@ -41,6 +62,10 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match subject {
         HelpSubject::Basics => basics(width),
+        HelpSubject::Engine => {
+            let commands = ON_ENGINES.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
+            commands.chain([String::new()]).chain(fold(ABOUT_ENGINES, width, 0)).collect()
+        }
         HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Topic(topic) => {
@@ -62,7 +87,7 @@ pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
             Some(instead) => fold(&format!("{prefix}{instead}"), width, 0),
             None => Vec::new(),
         },
-        HelpSubject::Topic(_) => Vec::new(),
+        HelpSubject::Engine | HelpSubject::Topic(_) => Vec::new(),
     }
 }
 

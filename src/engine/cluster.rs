@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 
 use super::adapter::{
-    Access, Client, Endpoint, Engine, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
+    Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
 };
 use super::local::LocalCluster;
+use super::process::Successor;
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl};
 use crate::api::workload::Workload;
@@ -79,6 +80,10 @@ pub struct EngineCluster {
     /// The text in front of the keys that kvsim makes up. It is empty if kvsim has started the cluster.
     pub prefix: String,
     is_prefix_used: bool,
+    /// The URL of a cluster that somebody else runs.
+    url: Option<EngineUrl>,
+    /// Removes the keys with the prefix, if this process is killed.
+    successor: Option<Successor>,
     engine: &'static dyn Engine,
     access: Arc<Access>,
     client: Box<dyn Client>,
@@ -131,6 +136,7 @@ impl EngineCluster {
         *locked(&cluster.access.endpoints) = view.members;
         cluster.version = view.version;
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
+        cluster.url = Some(url.clone());
         Ok(cluster)
     }
 
@@ -145,6 +151,8 @@ impl EngineCluster {
             put_mode: PutMode::Plain,
             prefix: String::new(),
             is_prefix_used: false,
+            url: None,
+            successor: None,
             engine,
             client: engine.client(Arc::clone(&access), 0),
             access,
@@ -166,11 +174,33 @@ impl EngineCluster {
         }
         // The Ctrl-C that has ended the session must not keep it from cleaning up.
         self.retry = Retry::default();
-        let prefix = self.prefix.clone();
-        self.delete_all(&prefix).map_err(|failure| {
-            let diagnostic = failure.diagnostic().hint(format!("delete the keys that begin with {prefix} yourself"));
-            Error::Relayed(diagnostic.context("kvsim's own keys were not removed"))
+        let removed = self.remove_prefix(&self.prefix.clone());
+        if let Some(successor) = self.successor.take() {
+            successor.dismiss();
+        }
+        removed
+    }
+
+    /// Removes the keys with the prefix of a session, on a cluster that somebody else runs. Returns their number.
+    pub fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
+        self.delete_all(prefix).map_err(|failure| {
+            let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
+            let hint = format!("when the cluster serves again: kvsim --connect {url} --remove-prefix {prefix}");
+            Error::Relayed(failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"))
         })
+    }
+
+    /// Call it before the first write of a key with the prefix.
+    fn use_prefix(&mut self) {
+        if let Some(url) = &self.url
+            && !self.is_prefix_used
+        {
+            self.is_prefix_used = true;
+            let timeout = format!("{}us", self.access.timeout.0);
+            let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
+            // Windows has no such shell. There, only an orderly end removes the keys.
+            self.successor = Successor::appoint(&arguments).ok();
+        }
     }
 
     /// Sets the flag that stops the running command.
@@ -259,10 +289,18 @@ impl EngineCluster {
         self.best_view()?.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
     }
 
+    fn wait_until_settled(&mut self) -> Result<(), Error> {
+        self.wait_for_failover(&mut |_, _| ()).map(drop)
+    }
+
     /// Waits until the nodes that are up agree on leaders or primaries which are up too. Returns these, and the time.
-    pub fn wait_until_settled(&mut self) -> Result<(Vec<String>, Time), Error> {
+    ///
+    /// Meanwhile `progress` gets the time so far, and its limit.
+    pub fn wait_for_failover(&mut self, progress: &mut dyn FnMut(Time, Time)) -> Result<(Vec<String>, Time), Error> {
         let clock = MonotonicClock::start();
-        let heads = self.retry.clone().until(|| self.settled_heads())?;
+        let retry = self.retry.clone();
+        let ask = || self.settled_heads().inspect_err(|_| progress(clock.now(), MAX_WAIT));
+        let heads = retry.until(ask)?;
         // The prompt's client forgets what it has learned about the nodes.
         self.client = self.engine.client(Arc::clone(&self.access), self.first_up());
         Ok((heads, clock.now()))
@@ -365,7 +403,7 @@ impl EngineCluster {
         engine
             .after_join(site, members, &retry)
             .or_else(|failure| self.local()?.check_running(site).and(Err(failure)))?;
-        self.wait_until_settled().map(drop)
+        self.wait_until_settled()
     }
 
     /// Removes a node, after it has handed its keys over. A node that is down needs `force`.
@@ -465,7 +503,7 @@ impl EngineCluster {
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
         self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
-        self.is_prefix_used |= self.local.is_none();
+        self.use_prefix();
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
         Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
     }
@@ -560,7 +598,7 @@ impl Backend for EngineCluster {
                 .ok_or_else(|| Error::UnknownNode { label, known: known() })
         };
         if self.put_mode == PutMode::Scratch && self.local.is_none() {
-            self.is_prefix_used = true;
+            self.use_prefix();
             key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
         }
 

@@ -3,9 +3,12 @@
 //! No code of kvsim runs after `kill -9`. So a shell cleans up instead: it reads the list of processes from a pipe, and
 //! when the pipe closes, for whatever reason, it kills them and removes the directory.
 //!
+//! On a cluster that somebody else runs, a [`Successor`] removes kvsim's keys in the same way.
+//!
 //! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does not reach them.
 
 use std::collections::BTreeMap;
+use std::env;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -94,14 +97,31 @@ impl Drop for Processes {
     }
 }
 
+/// A second run of kvsim, which starts only if this one ends without dismissing it.
+pub struct Successor(Child);
+
+impl Successor {
+    pub fn appoint(arguments: &[&str]) -> io::Result<Successor> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", r#"read -r line || exec "$@""#, "kvsim-cleaner"]).arg(env::current_exe()?).args(arguments);
+        spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null())).map(Successor)
+    }
+
+    pub fn dismiss(mut self) {
+        // Both fail only if somebody has killed the shell.
+        let _ = self.0.stdin.as_ref().map(|mut pipe| pipe.write_all(b"\n"));
+        let _ = self.0.wait();
+    }
+}
+
 /// Returns the lines of a node's log that best explain why it has ended.
 pub fn last_words(directory: &Path) -> String {
     let log = fs::read(directory.join(LOG)).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let lines: Vec<&str> = log.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    // A program that rejects a flag says so first, and may then print pages of help.
-    let rejections = ["flag provided but not defined", "invalid value", "KV-E"];
-    match lines.iter().rfind(|line| rejections.iter().any(|start| line.starts_with(start))) {
+    // A program names the cause first, and may then print pages of help or a stack trace.
+    let causes = ["flag provided but not defined", "invalid value", "KV-E", "panic: "];
+    match lines.iter().rfind(|line| causes.iter().any(|start| line.starts_with(start))) {
         Some(line) => (*line).to_owned(),
         None => lines[lines.len().saturating_sub(2)..].join(" "),
     }
@@ -139,3 +159,15 @@ for group in $groups; do kill -s KILL -- "$group"; done
 rm -rf -- "$1" || { sleep 1; rm -rf -- "$1"; }
 "#;
 const LOG: &str = "output.log";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stack_trace_does_not_hide_the_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(LOG), "panic: no space left on device\n\nmain.main()\n\tmain.go:28\n").unwrap();
+        assert_eq!(last_words(directory.path()), "panic: no space left on device");
+    }
+}

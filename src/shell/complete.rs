@@ -131,6 +131,7 @@ impl CursorWord<'_> {
         let all: Vec<String> = match (self.role, self.kind()) {
             (WordRole::Command, _) | (_, Some(ArgKind::Command)) => commands(),
             (WordRole::Flag(spec), _) => spec.flags.iter().map(|flag| flag.name.to_owned()).collect(),
+            (_, Some(ArgKind::Node | ArgKind::Sides)) if self.word.starts_with('@') => roles(&names.keys),
             (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
             (_, Some(ArgKind::NewNode)) => vec![free_id(&names.nodes)],
             (_, Some(ArgKind::Key)) => names.keys.iter().cloned().collect(),
@@ -163,6 +164,13 @@ impl CursorWord<'_> {
             .map(|argument| if argument.optional { format!("[{}]", argument.name) } else { argument.name.to_owned() });
         Some(names.collect::<Vec<_>>().join(" "))
     }
+}
+
+/// Returns the roles of nodes. Those with a key are offered only for the latest one.
+fn roles(keys: &VecDeque<String>) -> Vec<String> {
+    let keys = keys.front().into_iter();
+    let of_keys = keys.flat_map(|key| [format!("@primary:{key}"), format!("@replica:{key}")]);
+    ["@leader", "@last"].map(str::to_owned).into_iter().chain(of_keys).collect()
 }
 
 /// Returns the first of `node1`, `node2` and so on that is not taken.

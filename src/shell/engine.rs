@@ -2,10 +2,10 @@
 
 mod reports;
 
-pub(super) use self::reports::{comparison, opening};
+pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode};
-use crate::command::grammar::FaultCommand;
+use crate::command::grammar::{FaultCommand, HelpSubject};
 use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
 use crate::engine::{EngineCluster, PutMode};
 use crate::types::Time;
@@ -39,6 +39,7 @@ fn answer(
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
     Ok(match command {
+        Command::Help { about: HelpSubject::Basics } => Response::Help(HelpSubject::Engine),
         Command::Nodes | Command::Status { seen_by: None } => reports::nodes(cluster),
         Command::Show | Command::Stats => reports::load(cluster),
         Command::Where { key, .. } => reports::placement(&key, &cluster.replicas(&key)?),
@@ -57,7 +58,7 @@ fn answer(
             reports::moved(cluster, "removed", &ids[0], movement)
         }
         Command::Advance { .. } if name == "wait" => {
-            let (heads, took) = cluster.wait_until_settled()?;
+            let (heads, took) = wait_for_failover(cluster, output)?;
             reports::settled(cluster.kind, &heads, took)
         }
         Command::Advance { duration } => {
@@ -108,6 +109,11 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
     }
 }
 
+fn wait_for_failover(cluster: &mut EngineCluster, output: &mut Printer) -> Result<(Vec<String>, Time), Error> {
+    // Drawing a bar never fails.
+    cluster.wait_for_failover(&mut |waited, limit| _ = output.bar(Milestone::Advanced(waited, limit)))
+}
+
 /// Prints the report of clients, if there is one.
 pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
     let Some(report) = report else { return Ok(()) };
@@ -119,7 +125,7 @@ pub(super) fn check(cluster: &mut EngineCluster, output: &mut Printer) -> Result
     report_clients(cluster.finish_clients(), output)?;
     // Just after a heal, the old primary may still serve a value that it is about to lose.
     if cluster.is_healed()
-        && let Err(unsettled) = cluster.wait_until_settled()
+        && let Err(unsettled) = wait_for_failover(cluster, output)
     {
         output.note(&unsettled.diagnostic().message);
     }

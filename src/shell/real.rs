@@ -16,9 +16,24 @@ pub fn run_connected(
     settings: &EngineSettings,
     options: &SessionOptions,
 ) -> Result<SessionStatus, ShellError> {
+    run_to_the_end(session(options, || connect(url, settings))?, options)
+}
+
+/// Removes the keys that an earlier session has left on a cluster that somebody else runs.
+pub fn remove_prefix(
+    url: &EngineUrl,
+    prefix: &str,
+    settings: &EngineSettings,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ShellError> {
+    let removed = connect(url, settings)?.remove_prefix(prefix)?;
+    options.printer().notice(&engine::removed_keys(removed, prefix));
+    Ok(SessionStatus::Done)
+}
+
+fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, ShellError> {
     let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-    let login = (variable("KVSIM_USER"), variable("KVSIM_PASSWORD"));
-    run_to_the_end(session(options, || Ok(EngineCluster::connect(url, login, settings)?))?, options)
+    Ok(EngineCluster::connect(url, (variable("KVSIM_USER"), variable("KVSIM_PASSWORD")), settings)?)
 }
 
 /// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
@@ -106,9 +121,12 @@ fn session(
     let mut cluster = open()?;
 
     let mut output = options.printer();
-    let suggestions = "Try: put apple red; partition @primary:apple; put apple green --via @last; \
-                       wait failover; heal; check. More: kvsim guide engines";
-    output.greet(&engine::opening(&mut cluster), &[], options.is_interactive().then(|| suggestions.to_owned()));
+    let commands = match cluster.directory() {
+        Some(_) => "put apple red; partition @primary:apple; put apple green --via @last; wait failover; heal; check",
+        None => "nodes; clients 4 --for 2s; check",
+    };
+    let suggestions = format!("Try: {commands}. More: kvsim guide engines");
+    output.greet(&engine::opening(&mut cluster), &[], options.is_interactive().then_some(suggestions));
     let mut session = Session::new(Subject::Engine(Box::new(cluster)), output);
     session.save_at_end = target;
     session.trusts_scripts = options.trusts_scripts;

@@ -80,8 +80,8 @@ impl SaveTarget {
         extension(&self.path) == "edn" || self.path.to_string_lossy().to_ascii_lowercase().ends_with(".history.jsonl")
     }
 
-    /// Saves a history, or as a page the verdict on it.
-    pub fn write_history(&self, recorded: &RecordedHistory) -> Result<Response, CommandError> {
+    /// Saves a history that was recorded on `store`, or as a page the verdict on it.
+    pub fn write_history(&self, recorded: &RecordedHistory, store: &str) -> Result<Response, CommandError> {
         self.check_for_engine()?;
         if recorded.operations.is_empty() {
             return Err(not_written(&self.path, "the history is empty", "put and get some keys, or run clients"));
@@ -89,7 +89,8 @@ impl SaveTarget {
         let notes = verdict::caveats(recorded);
         let format = match &*extension(&self.path) {
             "html" => {
-                return self.write_verdict("kvsim> check", &history::judge(&recorded.operations, &mut |_| ()), &notes);
+                let verdict = history::judge(&recorded.operations, &mut |_| ());
+                return self.write_verdict(&format!("kvsim> check  # on {store}"), &verdict, &notes);
             }
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,

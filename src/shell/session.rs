@@ -15,7 +15,7 @@ use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
 use crate::api::{Backend, Error};
-use crate::command::numbers::{counted, plural, timespan};
+use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::engine::EngineCluster;
@@ -96,7 +96,10 @@ impl Subject {
         match self {
             Subject::Simulated(simulated) => Some(simulated.save(target)),
             Subject::Live(_) => None,
-            Subject::Engine(cluster) => Some(target.write_history(&cluster.history())),
+            Subject::Engine(cluster) => {
+                let store = format!("{} {}", cluster.kind.name(), cluster.version);
+                Some(target.write_history(&cluster.history(), &store))
+            }
         }
     }
 
@@ -111,7 +114,7 @@ impl Subject {
             Subject::Engine(cluster) => {
                 let prefix = cluster.prefix.clone();
                 let removed = cluster.close()?;
-                (removed > 0).then(|| format!("removed {} with the prefix {prefix}", counted(removed, "key")))
+                (removed > 0).then(|| engine::removed_keys(removed, &prefix))
             }
         })
     }

@@ -134,7 +134,7 @@ impl SimSession {
     /// Saves the session, or its history.
     pub fn save(&self, target: &SaveTarget) -> Result<Response, CommandError> {
         if target.is_history() {
-            target.write_history(&self.cluster.history().history())
+            target.write_history(&self.cluster.history().history(), "a simulated cluster")
         } else {
             target.write(self.export())
         }

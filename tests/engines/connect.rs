@@ -49,6 +49,40 @@ fn keeps_its_keys(server: &Server) {
 }
 
 #[test]
+fn own_keys_are_removed_after_kill_9() {
+    let server = Server::kvsim();
+    server.run("put mine 1");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "fill 5; advance 1h"]);
+    let mut session = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let was_filled = eventually(|| server.count() == 6);
+    session.kill().unwrap();
+    session.wait().unwrap();
+    assert!(was_filled && eventually(|| server.count() == 1));
+}
+
+#[test]
+fn only_a_prefix_of_kvsim_is_removed() {
+    let server = Server::kvsim();
+    server.run("put kvsim:0123abcd:a 1; put kvsim:0123abce:a 1; put kvsim:a 1");
+    let remove = |prefix| {
+        let arguments = ["--connect", &server.url, "--timeout", PATIENT, "--remove-prefix", prefix];
+        kvsim(server.folder.path()).args(arguments).output().unwrap().status.code().unwrap()
+    };
+    assert_eq!(["", "kvsim:", "kvsim:0123abc*:", "kvsim:0123abcd:"].map(remove), [2, 2, 2, 0]);
+    assert_eq!(server.count(), 2);
+}
+
+#[test]
+fn help_and_page_know_the_engine() {
+    let server = Server::kvsim();
+    let arguments = ["--connect", &server.url, "--timeout", PATIENT, "-c", "help; put a 1; save a.html"];
+    let help = text(&kvsim(server.folder.path()).args(arguments).output().unwrap().stdout);
+    assert!(help.contains("wait failover") && !help.contains("demo"), "{help}");
+    assert!(fs::read_to_string(server.folder.path().join("a.html")).unwrap().contains("check  # on redis "));
+}
+
+#[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn replica_leads_to_its_primary() {
     let primary = Server::start("redis", "redis-server --port PORT");
@@ -59,7 +93,7 @@ fn replica_leads_to_its_primary() {
 }
 
 #[test]
-fn history_without_operations_is_not_called_linearizable() {
+fn empty_history_is_not_called_linearizable() {
     let server = Server::kvsim();
     server.run("put old 1");
     let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "get old; check"]).output().unwrap();
@@ -161,6 +195,10 @@ impl Server {
 
     fn run(&self, commands: &str) -> Run {
         Run::in_folder(self.folder.path(), &["--connect", &self.url, "--timeout", PATIENT], commands)
+    }
+
+    fn count(&self) -> u64 {
+        self.run("stats").last("stats")["nodes"][0]["keys"].as_u64().unwrap()
     }
 }
 

@@ -473,7 +473,9 @@ fn help(subject: HelpSubject) -> Value {
     match subject {
         HelpSubject::Command(spec) => command(spec),
         HelpSubject::Topic(topic) => json!({ "names": topic.names, "text": topic.text, "example": topic.example }),
-        HelpSubject::Basics | HelpSubject::Everything => json!({ "commands": list(SPECS, command) }),
+        HelpSubject::Basics | HelpSubject::Engine | HelpSubject::Everything => {
+            json!({ "commands": list(SPECS, command) })
+        }
     }
 }
 

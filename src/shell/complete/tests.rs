@@ -34,6 +34,12 @@ fn arguments_complete_by_kind() {
 }
 
 #[test]
+fn roles_complete_after_at_sign() {
+    assert_eq!(offered("kill @"), ["@leader", "@last", "@primary:apple", "@replica:apple"]);
+    assert_eq!(offered("get a --via @primary:ap"), ["@primary:apple"]);
+}
+
+#[test]
 fn flags_and_flag_values_complete() {
     assert_eq!(offered("put a 1 --"), ["--ttl", "--consistency", "--via"]);
     assert_eq!(offered("put a 1 --via n"), ["node1", "Node3"]);

@@ -94,6 +94,10 @@ pub fn settled(kind: EngineKind, heads: &[String], took: Time) -> Response {
     line(format!("{state}, after {}", timespan(took)), vec![("nodes", json!(heads)), ("took_us", json!(took))])
 }
 
+pub fn removed_keys(count: u64, prefix: &str) -> String {
+    format!("removed {} with the prefix {prefix}", counted(count, "key"))
+}
+
 /// Answers `addnode` and `removenode`.
 pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement) -> Response {
     let Movement { keys, moved, on_ring, replicas } = movement;

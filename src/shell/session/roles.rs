@@ -17,8 +17,13 @@ pub struct Roles {
 impl Roles {
     /// Replaces the roles in a command with names.
     pub fn resolve(&mut self, command: &mut Command, subject: &mut Subject) -> Result<(), Error> {
-        for name in command.nodes_mut().into_iter().filter(|name| name.starts_with('@')) {
-            *name = self.node(name, subject)?;
+        for name in command.nodes_mut() {
+            if name.starts_with('@') {
+                *name = self.node(name, subject)?;
+            } else if ["leader", "primary", "replica"].contains(&&**name) && !subject.nodes().contains(name) {
+                let unknown = Diagnostic::new(ErrorCode::UnknownNode, format!("unknown node '{name}'"));
+                return Err(Error::Relayed(unknown.hint(ROLES)));
+            }
         }
         let is_fault = matches!(
             command,
@@ -43,7 +48,7 @@ impl Roles {
                 let node = subject.replicas(key.as_bytes())?.into_iter().nth(usize::from(kind == "@replica"));
                 node.ok_or_else(|| nobody(": the key has too few replicas", "where KEY lists them"))
             }
-            _ => Err(nobody("", "the roles are @leader, @primary:KEY, @replica:KEY and @last")),
+            _ => Err(nobody("", ROLES)),
         }
     }
 }
@@ -68,3 +73,5 @@ impl Subject {
         }
     }
 }
+
+const ROLES: &str = "the roles are @leader, @primary:KEY, @replica:KEY and @last";
