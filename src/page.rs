@@ -3,13 +3,19 @@
 //! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
 //! Node; `.ci/test-page` builds it again, compares, and tests it in Chromium.
 //!
-//! Tests: `svg/plots/tests.rs` covers the plots, `tests/cli/save.rs` the saved files, and `tests/cli/ui.rs` the live
+//! The page places no key. It shows the ring in [`layers`] of SVG, which `save FILE.svg` puts into a file too.
+//!
+//! Tests: `svg/ring/tests.rs` covers the ring, `svg/plots/tests.rs` covers the plots, `tests/cli/save.rs` the saved files, and `tests/cli/ui.rs` the live
 //! page.
 
+pub mod layers;
 pub mod svg;
+
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use self::layers::{Layer, RingSettings};
 use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::command::Response;
 use crate::command::findings::{FigureTable, Findings};
@@ -25,6 +31,8 @@ pub enum PageData<'a> {
     Saved {
         /// One for each chapter.
         recordings: &'a [Recording],
+        /// The drawings that they need, by name.
+        layers: BTreeMap<String, Layer>,
     },
     /// The page shows a session of `kvsim ui`, and sends commands to it.
     Live {
@@ -35,6 +43,13 @@ pub enum PageData<'a> {
     Watch,
     /// The page shows the answer of `compare` or its like.
     Findings(&'a FindingsPage),
+}
+
+impl PageData<'_> {
+    /// Returns the data of a saved page.
+    pub fn saved(recordings: &[Recording]) -> PageData<'_> {
+        PageData::Saved { recordings, layers: recordings.iter().flat_map(layers::for_saved_page).collect() }
+    }
 }
 
 /// An answer with tables and plots, ready to be shown.
@@ -122,10 +137,27 @@ pub fn json_lines(recordings: &[Recording]) -> String {
 pub struct LiveState {
     /// The session so far.
     pub recording: Recording,
+    pub controls: Controls,
+}
+
+/// The state of the controls of `kvsim ui`.
+#[derive(Debug, Default, Serialize)]
+pub struct Controls {
     /// Virtual seconds for each real second.
     pub speed: f64,
     /// The step at which an open lesson waits: `question`, `exercise` or `end`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub lesson: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings: Option<RingSettings>,
+    /// The reason why the session cannot be replayed with other settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only_previews: Option<&'static str>,
+    /// The result of the last input that was no command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub notice: Option<String>,
+    /// True if dropped commands can be brought back.
+    pub can_undo: bool,
 }
 
 impl LiveState {
@@ -137,20 +169,20 @@ impl LiveState {
             header: &'a RecordingHeader,
             keep: usize,
             events: &'a [TimedEvent],
-            speed: f64,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            lesson: Option<&'static str>,
+            #[serde(flatten)]
+            controls: &'a Controls,
         }
 
         let Recording { header, events } = &self.recording;
         // The page keeps the events that both states begin with, so only the rest is sent.
         let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
-        let update = Update { header, keep, events: &events[keep..], speed: self.speed, lesson: self.lesson };
-        format!("retry: 1000\ndata: {}\n\n", json(&update))
+        let update = Update { header, keep, events: &events[keep..], controls: &self.controls };
+        format!("data: {}\n\n", json(&update))
     }
 }
 
-fn json(data: &impl Serialize) -> String {
+/// Returns JSON that is safe to print.
+pub fn json(data: &impl Serialize) -> String {
     // Serialization fails only for a map whose keys are not strings, and there is none.
     escape::json(&serde_json::to_string(data).unwrap_or_default())
 }

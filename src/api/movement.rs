@@ -32,12 +32,31 @@ pub struct MoveTracker {
     pub members: Vec<Member>,
     /// The figures that are known at the start. The others are empty.
     expected: RingChangeReport,
+    /// The primaries of the keys that had a value at the start.
+    primaries: PrimaryMoves,
     /// Copies sent to a node that should not have them, or should not get them from this change.
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
     /// Copies that had expired when they were sent. They are no longer among the copies of the cluster.
     expired: BTreeSet<(Key, NodeId)>,
+}
+
+/// The number of keys for each pair of an old and a new primary. The keys that stay have a pair of equal nodes.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct PrimaryMoves {
+    pub on_ring: BTreeMap<(NodeId, NodeId), u64>,
+    pub by_modulo: BTreeMap<(NodeId, NodeId), u64>,
+}
+
+impl PrimaryMoves {
+    fn totals(&self) -> NewPrimaries {
+        let moved = |pairs: &BTreeMap<(NodeId, NodeId), u64>| {
+            pairs.iter().filter(|((old, new), _)| old != new).map(|(_, keys)| keys).sum()
+        };
+        let keys = self.on_ring.values().sum();
+        NewPrimaries { keys, on_ring: moved(&self.on_ring), by_modulo: moved(&self.by_modulo) }
+    }
 }
 
 impl MoveTracker {
@@ -90,6 +109,7 @@ impl MoveTracker {
 
         let copies_before: u64 = stored.copies.values().sum();
         let copies_after = (keys.len() * after.len().min(copies.into())) as u64;
+        let primaries = old.primary_moves(&new, keys);
         let expected = RingChangeReport {
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
@@ -99,7 +119,7 @@ impl MoveTracker {
             copies: copies_before.max(copies_after),
             fair_share,
             modulo_moved: old.modulo_moves(&new, keys),
-            new_primaries: placement_matters.then(|| old.new_primaries(&new, keys)),
+            new_primaries: placement_matters.then(|| primaries.totals()),
             ..RingChangeReport::default()
         };
 
@@ -108,6 +128,7 @@ impl MoveTracker {
             after: new,
             members,
             expected,
+            primaries,
             between_others: BTreeSet::new(),
             caught_up: BTreeSet::new(),
             expired: BTreeSet::new(),
@@ -152,12 +173,11 @@ impl MoveTracker {
         let expired = report.copied.min(self.expired.len() as u64);
         report.copied -= expired;
 
-        let copies: u64 = stored.copies.values().sum();
-        if copies > report.copies {
-            // Clients have added keys. The figures stand side by side, so all of them must count the same keys.
-            report.copies = copies;
+        if self.has_grown(stored) {
+            // The figures stand side by side, so all of them must count the same keys.
+            report.copies = stored.copies.values().sum();
             report.modulo_moved = self.before.modulo_moves(&self.after, &stored.keys);
-            report.new_primaries = report.new_primaries.map(|_| self.before.new_primaries(&self.after, &stored.keys));
+            report.new_primaries = report.new_primaries.map(|_| self.primary_moves(stored).totals());
         }
 
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
@@ -194,6 +214,30 @@ impl MoveTracker {
         report
     }
 
+    /// Returns true if clients have added keys during the change.
+    fn has_grown(&self, stored: &StoredKeys) -> bool {
+        stored.copies.values().sum::<u64>() > self.expected.copies
+    }
+
+    /// Counts the keys of the [report](MoveTracker::report) by their old and new primary.
+    pub fn primary_moves(&self, stored: &StoredKeys) -> PrimaryMoves {
+        if self.has_grown(stored) {
+            self.before.primary_moves(&self.after, &stored.keys)
+        } else {
+            self.primaries.clone()
+        }
+    }
+
+    /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N` placement.
+    pub fn primaries_of(&self, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
+        self.before.primaries(&self.after, key)
+    }
+
+    /// Returns the members before and after the change.
+    pub fn rings(&self) -> [&[Member]; 2] {
+        [&self.before.members, &self.after.members]
+    }
+
     fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
         let copied = pairs.iter().map(|pair| pair.keys).sum();
         let between_others = self.between_others.len() as u64;
@@ -224,12 +268,20 @@ impl MemberSet {
         self.members.iter().cycle().skip(first as usize).take(self.copies).map(|member| member.id).collect()
     }
 
-    /// Counts the `keys` that get another primary, on the ring and with `hash mod N` placement.
-    fn new_primaries(&self, after: &MemberSet, keys: &[Key]) -> NewPrimaries {
-        let differ = |old: Replicas, new: Replicas| old.as_slice().first() != new.as_slice().first();
-        let on_ring = keys.iter().filter(|key| differ(self.ring.owners(key.token()), after.ring.owners(key.token())));
-        let by_modulo = keys.iter().filter(|key| differ(self.by_modulo(key), after.by_modulo(key)));
-        NewPrimaries { keys: keys.len() as u64, on_ring: on_ring.count() as u64, by_modulo: by_modulo.count() as u64 }
+    /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N` placement.
+    fn primaries(&self, after: &MemberSet, key: &Key) -> Option<[(NodeId, NodeId); 2]> {
+        let pair = |old: Replicas, new: Replicas| Some((*old.as_slice().first()?, *new.as_slice().first()?));
+        let on_ring = pair(self.ring.owners(key.token()), after.ring.owners(key.token()))?;
+        Some([on_ring, pair(self.by_modulo(key), after.by_modulo(key))?])
+    }
+
+    fn primary_moves(&self, after: &MemberSet, keys: &[Key]) -> PrimaryMoves {
+        let mut moves = PrimaryMoves::default();
+        for [on_ring, by_modulo] in keys.iter().filter_map(|key| self.primaries(after, key)) {
+            *moves.on_ring.entry(on_ring).or_default() += 1;
+            *moves.by_modulo.entry(by_modulo).or_default() += 1;
+        }
+        moves
     }
 
     /// Returns the number of copies of `keys` that `hash mod N` placement would move.

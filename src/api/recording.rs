@@ -3,11 +3,14 @@
 //! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
 //! [guide](mod@crate::guide::page) describes each event.
 
-use std::collections::BTreeMap;
+mod placement;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::{fmt, ops::AddAssign, sync::Arc};
 
 use serde::{Serialize, Serializer};
 
+pub use self::placement::{KeySample, MAX_NAMED_KEYS, Movement, RingMember, SampleChange, content_id};
 use super::report::Fault;
 use crate::node::Node;
 use crate::protocol::membership::MemberState;
@@ -63,6 +66,9 @@ pub struct TimedEvent {
     pub event: RecordedEvent,
 }
 
+/// Commands, answers and paragraphs, each with its position. The oldest are dropped.
+pub type Transcript = VecDeque<(u64, TimedEvent)>;
+
 /// A node's name.
 pub type Label = Arc<str>;
 
@@ -79,21 +85,41 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         plots: Vec<PlotImage>,
     },
+    /// A chapter begins on the cluster of the one before.
+    Chapter { text: String },
     /// A paragraph of a chapter.
     Say { text: String, conclusion: bool },
     /// A multiple-choice question.
     Question(QuizQuestion),
     /// An exercise.
     Exercise { text: String, hint: String, solution: Vec<String> },
-    /// The ring in force, and during a ring change the one to come.
+    /// A command asks for the place of a key, or for the ring.
+    Focus {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        key: Option<AsText<ShortKey>>,
+    },
+    /// The ring in force, and during a ring change the one to come. Rings that look the same have the same `id`.
     Ring {
+        id: String,
         epoch: u64,
         replicas: u8,
-        members: Vec<(Label, u16)>,
+        members: Vec<RingMember>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        next: Option<Vec<(Label, u16)>>,
+        next: Option<Vec<RingMember>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         stage: Option<&'static str>,
+    },
+    /// The sample of keys has changed. Equal samples have the same `id`.
+    Keys {
+        id: String,
+        #[serde(skip)]
+        change: Arc<SampleChange>,
+    },
+    /// Nodes have joined or left, and keys have moved.
+    Moved {
+        id: String,
+        #[serde(skip)]
+        movement: Arc<Movement>,
     },
     /// The faults of the network that are on.
     Network { partitions: Vec<Sides>, faults: Vec<String> },
@@ -178,11 +204,14 @@ impl RecordedEvent {
     /// Returns the ring of a topology.
     pub fn ring(topology: &Topology) -> RecordedEvent {
         let record = topology.record();
-        let listed = |members: &[Member]| members.iter().map(|member| (member.label.clone(), member.vnodes)).collect();
+        let everyone = topology.nodes();
+        let listed = |members: &[Member]| RingMember::all(members, &everyone);
+        let members = listed(&record.members);
         RecordedEvent::Ring {
+            id: content_id(&(&members, record.copies)),
             epoch: record.epoch.0,
             replicas: record.copies,
-            members: listed(&record.members),
+            members,
             next: record.change.as_ref().map(|(_, members)| listed(members)),
             stage: topology.stage().map(Stage::name),
         }

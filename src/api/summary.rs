@@ -183,7 +183,7 @@ pub fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
 }
 
 /// Returns the number of `keys` for which each node is among the first `copies` replicas.
-pub(super) fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
+pub fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
     let mut counts = BTreeMap::new();
     for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies)) {
         *counts.entry(*node).or_default() += 1;

@@ -268,6 +268,7 @@ impl Cluster {
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let lost = self.retire(&change.nodes(), is_forced);
                 let mut report = move_report(&self.world, tracker, &moved, &lost, change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
                 for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
@@ -279,6 +280,7 @@ impl Cluster {
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let report = move_report(&self.world, tracker, &moved, &[], change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }

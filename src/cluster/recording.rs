@@ -4,7 +4,7 @@ use super::Cluster;
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
 use super::record::recorder::state::state_events;
-use crate::api::recording::{Activity, RecordedEvent, Recording};
+use crate::api::recording::{Activity, RecordedEvent, Recording, Transcript};
 use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
 use crate::types::Time;
 
@@ -100,10 +100,15 @@ impl Cluster {
         self.observers.recorder.as_deref().map_or(0, Recorder::transcript_position)
     }
 
-    /// Takes the transcript of the cluster that this one has replayed: the entries before position `end` and up to now.
-    pub(crate) fn take_transcript(&mut self, original: &mut Cluster, end: u64) {
-        if let (Some(new), Some(old)) = (&mut self.observers.recorder, &mut original.observers.recorder) {
-            new.take_transcript(old, end, self.world.now);
+    /// Returns a copy of the transcript.
+    pub(crate) fn transcript(&self) -> Transcript {
+        self.observers.recorder.as_deref().map(Recorder::transcript).unwrap_or_default()
+    }
+
+    /// Takes the transcript of the run that this one has replayed: the entries before position `end` and up to now.
+    pub(crate) fn set_transcript(&mut self, original: Transcript, end: u64) {
+        if let Some(recorder) = &mut self.observers.recorder {
+            recorder.set_transcript(original, end, self.world.now);
         }
     }
 }

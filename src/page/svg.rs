@@ -2,79 +2,15 @@
 
 mod history;
 mod plots;
-
-use std::f64::consts::TAU;
+pub(super) mod ring;
 
 use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
-use crate::cluster::Cluster;
-use crate::command::numbers::{counted, percent, timespan};
+use crate::command::numbers::timespan;
 use crate::command::render::{is_same_loss, participants};
 use crate::types::{Time, escape};
 pub use history::violation;
 pub use plots::{findings, plot};
-
-/// Draws the ring. With a key, it also shows the way to the key's replicas, and what each of them holds.
-pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
-    let ring = cluster.ring();
-    let nodes = cluster.nodes();
-    let placement = key.and_then(|key| cluster.locate(key).ok());
-    let replicas = placement.as_ref().map_or(&[][..], |placement| &placement.replicas);
-    let color = |node: &str| COLORS[ring.owners.iter().position(|owner| owner.id == node).unwrap_or(0) % COLORS.len()];
-    let title =
-        format!("{}, {}", counted(nodes.len() as u64, "node"), counted(ring.tokens.len() as u64, "virtual node"));
-    let mut svg = Svg::new(860.0, f64::max(420.0, 130.0 + 52.0 * ring.owners.len() as f64), &title);
-
-    let tokens: Vec<(u64, &str)> =
-        ring.tokens.iter().filter_map(|token| Some((token.token, token.replicas.first()?.as_str()))).collect();
-    let drawn: Vec<_> = tokens.iter().step_by(tokens.len().div_ceil(MAX_ARCS).max(1)).collect();
-    // An arc begins after the token before it. The ring wraps around, so the first arc begins after the last token.
-    let starts = drawn.last().into_iter().chain(&drawn);
-    for ((start, _), (end, node)) in starts.zip(&drawn) {
-        svg.arc(start.wrapping_add(1), *end, RADIUS, 22.0, color(node));
-    }
-    let has_dots = tokens.len() <= MAX_DOTS;
-    if has_dots {
-        for (token, node) in &tokens {
-            svg.dot(on_ring(*token, RADIUS), 13.0, color(node));
-        }
-    }
-
-    if let (Some(key), Some(placement)) = (key, &placement) {
-        let first_token = |node: &String| {
-            let own = tokens.iter().filter(|(_, owner)| owner == node).map(|(token, _)| *token);
-            // The wrapping difference is the distance clockwise from the key.
-            own.min_by_key(|token| token.wrapping_sub(placement.hash))
-        };
-        let stops: Vec<u64> = replicas.iter().filter_map(first_token).collect();
-        svg.arc(placement.hash, stops.last().copied().unwrap_or(placement.hash), RADIUS - 26.0, 2.0, INK);
-        svg.line(on_ring(placement.hash, 70.0), on_ring(placement.hash, RADIUS - 12.0), INK, ARROW);
-        if has_dots {
-            for (nth, stop) in stops.iter().enumerate() {
-                svg.dot(on_ring(*stop, RADIUS - 26.0), 5.0, INK);
-                svg.text(on_ring(*stop, RADIUS + 30.0), "middle bold", &(nth + 1).to_string());
-            }
-        }
-        svg.text((CENTER, CENTER - 12.0), "middle large", &short(key, 12));
-        svg.text((CENTER, CENTER + 16.0), "middle dim", &format!("hash {:04x}..", placement.hash >> 48));
-    }
-
-    svg.text((460.0, 56.0), "large", &title);
-    svg.text((460.0, 84.0), "dim", "A key belongs to the next nodes clockwise.");
-    for (nth, owner) in ring.owners.iter().enumerate() {
-        let y = 136.0 + 52.0 * nth as f64;
-        let state = nodes.iter().find(|node| node.id == owner.id && node.state != "up");
-        let state = state.map_or(String::new(), |node| format!(", {}", node.state));
-        svg.dot((472.0, y + 8.0), 12.0, color(&owner.id));
-        svg.text((496.0, y), "bold", &short(owner.id.as_bytes(), 14));
-        svg.text((496.0, y + 20.0), "dim", &format!("{} of the ring{state}", percent(owner.primary)));
-        if let (Some(key), Some(nth)) = (key, replicas.iter().position(|node| *node == owner.id)) {
-            let value = cluster.peek(&owner.id, key).flatten();
-            let value = value.map_or(String::new(), |value| format!(": {}", short(&value, 12)));
-            svg.text((660.0, y), "", &format!("replica {}{value}", nth + 1));
-        }
-    }
-    svg.finish()
-}
+pub use ring::file::{last_movement, ring};
 
 /// Draws the messages of a get, or of a put of that value. Time runs downwards, one row for each moment.
 pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
@@ -199,19 +135,6 @@ text {{ font-family: system-ui, sans-serif; font-size: 15px; fill: {INK} }}
         self.add(&format!(r#"<path d="M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}" stroke="{color}" stroke-width="2"{style}/>"#));
     }
 
-    /// Draws clockwise from one token to another. A long way has two halves: one arc of SVG cannot be a whole circle.
-    fn arc(&mut self, from: u64, to: u64, radius: f64, width: f64, color: &str) {
-        let [start, middle, end] = [from, from.wrapping_add(to.wrapping_sub(from) / 2), to].map(|token| {
-            let (x, y) = on_ring(token, radius);
-            format!("{x:.2} {y:.2}")
-        });
-        let arc = format!("A{radius} {radius} 0 0 1");
-        let half = if to.wrapping_sub(from) > u64::MAX / 4 { format!("{arc} {middle}") } else { String::new() };
-        self.add(&format!(
-            r#"<path d="M{start}{half}{arc} {end}" fill="none" stroke="{color}" stroke-width="{width}"/>"#
-        ));
-    }
-
     fn add(&mut self, element: &str) {
         self.0.extend([element, "\n"]);
     }
@@ -219,12 +142,6 @@ text {{ font-family: system-ui, sans-serif; font-size: 15px; fill: {INK} }}
     fn finish(self) -> String {
         self.0 + "</svg>\n"
     }
-}
-
-/// Returns the place of a token. Zero is at the top.
-fn on_ring(token: u64, radius: f64) -> Point {
-    let (sin, cos) = libm::sincos(token as f64 / u64::MAX as f64 * TAU);
-    (CENTER + radius * sin, CENTER - radius * cos)
 }
 
 fn short(bytes: &[u8], max_chars: usize) -> String {
@@ -237,12 +154,6 @@ fn xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")
 }
 
-const CENTER: f64 = 210.0;
-const RADIUS: f64 = 155.0;
-/// Virtual nodes are drawn as dots up to this number.
-const MAX_DOTS: usize = 32;
-/// More arcs would be thinner than a pixel.
-const MAX_ARCS: usize = 1_024;
 const INK: &str = "#1f2328";
 /// Colours that colour-blind people can tell apart (Okabe and Ito, "Color Universal Design", 2008).
 const COLORS: [&str; 7] = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442"];

@@ -7,6 +7,7 @@
 //! | `DELETE /kv/KEY?consistency=one&timeout=1s` | 200 `{"existed":true,"version":..}` |
 //! | `GET /status`, `/ring`, `/members` | 200 with JSON |
 //! | `GET /`, `/updates` | the page for a browser; the present state, as one server-sent event |
+//! | `POST /layer` | a drawing for that page; the body is its name |
 //! | `GET /healthz` | 200 `ok`, or 503 |
 //! | `GET /metrics` | 200, for Prometheus |
 //! | `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true` | 200 with JSON |

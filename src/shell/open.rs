@@ -34,7 +34,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     let (simulated, opened) = SimSession::open(config, backing)?;
 
     let cluster = &simulated.cluster;
-    let ids = node_ids(cluster);
+    let ids = cluster.members();
     // A recovered cluster keeps its own nodes, so a different `--nodes` would silently have no effect.
     if let Some(asked) = *nodes
         && asked != ids.len()
@@ -57,10 +57,6 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     session.data_dir = options.directory.clone();
     session.trusts_scripts = options.trusts_scripts;
     Ok(session)
-}
-
-fn node_ids(cluster: &Cluster) -> Vec<String> {
-    cluster.nodes().into_iter().map(|node| node.id).collect()
 }
 
 /// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.

@@ -135,7 +135,9 @@ impl SaveTarget {
         match &*extension(&self.path) {
             _ if self.is_history() => Err(not_written(&self.path, "this run has no history", "save it as .html")),
             "jsonl" => self.write_text(&page::json_lines(&recordings), "kvsim guide page describes the events", vec![]),
-            "svg" => self.write_text(&svg, "it shows the last explain, where, ring or plot", vec![]),
+            "svg" => {
+                self.write_text(&svg, "it shows the last addnode, removenode, where, ring, explain or plot", vec![])
+            }
             "kvsim" => {
                 let (text, caveats) = script.map_err(|why| not_written(&self.path, why, "save it as .html"))?;
                 let name = escape::word(self.path.as_os_str().as_encoded_bytes());
@@ -149,7 +151,7 @@ impl SaveTarget {
                 if has_solutions {
                     notes.push("the page has the solutions; for homework, remove the `# solution:` lines".to_owned());
                 }
-                let html = page::html(&PageData::Saved { recordings: &recordings });
+                let html = page::html(&PageData::saved(&recordings));
                 self.write_text(&html, OPEN_IT, notes)
             }
         }

@@ -1,13 +1,16 @@
 //! A simulated cluster in a session, with everything that is needed to undo and to save the session.
 
-use std::collections::BTreeSet;
+mod branch;
+
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
+use self::branch::Branch;
 use super::demo::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
 use super::undo::UndoLog;
 use super::{CtrlC, Printer, verdict};
-use crate::api::recording::RecordedEvent;
+use crate::api::recording::{AsText, RecordedEvent, ShortKey};
 use crate::api::{Error, OpenReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
@@ -15,7 +18,7 @@ use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, text};
 use crate::command::{Command, CommandError, ParsedCommand, Response, escape};
 use crate::page::{self, svg};
-use crate::types::{Level, Levels, Time};
+use crate::types::{Key, Level, Levels, Time};
 
 /// An open cluster that is being recorded.
 pub struct SimSession {
@@ -27,12 +30,18 @@ pub struct SimSession {
     picture: Picture,
     /// The time at which `kvsim ui` began to let time run.
     running_since: Option<Time>,
+    /// The last entry of the transcript at the checkpoint of a lesson.
+    checkpoint_position: u64,
+    /// The courses of the session that the page has left, the latest last.
+    pub branches: VecDeque<Branch>,
 }
 
 /// The picture that `save FILE.svg` writes.
 enum Picture {
     /// The ring at the time of saving, perhaps with the position of a key.
     Ring(Option<Vec<u8>>),
+    /// The last join or removal.
+    Movement,
     Svg(String),
 }
 
@@ -51,6 +60,8 @@ impl SimSession {
             title: String::new(),
             picture: Picture::Ring(None),
             running_since: None,
+            checkpoint_position: 0,
+            branches: VecDeque::new(),
         };
         Ok((Box::new(session), opened))
     }
@@ -110,6 +121,7 @@ impl SimSession {
         self.picture = match &answer {
             Ok(Response::Ring { key, .. }) => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
+            Ok(Response::NodeAdded(_) | Response::NodeRemoved(_)) => Picture::Movement,
             Ok(Response::Explained { key, put, explanation, .. }) => {
                 Picture::Svg(svg::explanation(key, put.as_deref(), explanation))
             }
@@ -154,12 +166,14 @@ impl SimSession {
     }
 
     pub fn export(&self) -> SessionExport {
+        let recording = self.cluster.recording(&self.title);
         let svg = match &self.picture {
             Picture::Ring(key) => svg::ring(&self.cluster, key.as_deref()),
+            Picture::Movement => svg::last_movement(&recording).unwrap_or_else(|| svg::ring(&self.cluster, None)),
             Picture::Svg(svg) => svg.clone(),
         };
         let script = Ok(self.script.finish(self.cluster.event_hash()));
-        SessionExport { recordings: vec![self.cluster.recording(&self.title)], script, svg }
+        SessionExport { recordings: vec![recording], script, svg }
     }
 
     pub fn record_command(&mut self, text: &str) {
@@ -181,6 +195,15 @@ impl SimSession {
             Ok(response) => (text::render(response, style), Vec::new()),
             Err(error) => (text::error(error, None, style), Vec::new()),
         };
+
+        let key = match answer {
+            Ok(Response::Where { key, .. } | Response::KeyCopies { key, .. }) => Some(Key::new(key).ok()),
+            Ok(Response::Ring { key, .. }) => Some(key.clone()),
+            _ => None,
+        };
+        if let Some(key) = key {
+            self.cluster.narrate(|| RecordedEvent::Focus { key: key.map(|key| AsText(ShortKey(key))) });
+        }
 
         let whole = bytes.split(|byte| *byte == b'\n').map(escape::escaped).collect::<Vec<_>>().join("\n");
         let ok = answer.is_ok_and(Response::ok);
@@ -228,6 +251,8 @@ impl SimSession {
     pub fn set_checkpoint(&mut self) {
         self.undo.checkpoint = self.undo.entries.len();
         self.script.checkpoint = self.script.lines.len();
+        self.checkpoint_position = self.cluster.transcript_position();
+        self.branches.clear();
     }
 
     /// Undoes the commands since the checkpoint. Returns false if there are none.
@@ -246,7 +271,7 @@ impl SimSession {
 #[derive(Default)]
 pub struct ReplayScript {
     lines: String,
-    /// The length of `lines` at the checkpoint of a lesson.
+    /// The length of `lines` at the checkpoint of a lesson, or else before the first command.
     checkpoint: usize,
     /// True while a lesson types its own commands.
     pub is_lesson_typing: bool,
@@ -292,7 +317,7 @@ impl ReplayScript {
                 "the script lacks what the data directory held at the start, so it ends with another event hash";
             caveats.insert(recovered.to_owned());
         }
-        ReplayScript { lines, caveats, ..ReplayScript::default() }
+        ReplayScript { checkpoint: lines.len(), lines, caveats, ..ReplayScript::default() }
     }
 
     fn push(&mut self, line: &str) {

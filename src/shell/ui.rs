@@ -10,8 +10,9 @@ use super::demo::{self, LESSON_SEED, read_chapters};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
 use crate::command::files;
-use crate::page::{self, LiveState, PageData};
-use crate::server::http::ui::{Completion, PageInput, UiServer};
+use crate::page::layers::{self, RingSettings};
+use crate::page::{self, Controls, LiveState, PageData};
+use crate::server::http::ui::{Completion, OtherRing, PageInput, PastMoment, UiServer};
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
 
@@ -65,13 +66,12 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     // From here on the page shows the answers, which it takes from the recording.
     session.output = Printer::silent();
 
-    let publish = |session: &mut Session, speed| {
+    let publish = |session: &mut Session, panel: &Panel| {
         *names.lock().unwrap_or_else(PoisonError::into_inner) = session.names();
-        let recording = session.subject.simulated().map(|simulated| simulated.cluster.recording(&simulated.title));
-        let lesson = session.lesson.as_ref().map(|lesson| lesson.waits_for());
-        server.publish(LiveState { recording: recording.unwrap_or_default(), speed, lesson });
+        server.publish(live_state(session, panel));
     };
-    publish(session, 0.0);
+    let mut panel = Panel::default();
+    publish(session, &panel);
     writeln!(terminal.answers, "{}", server.url())?;
     let is_open = opens_browser && open::that_detached(server.url()).is_ok();
     let hint = if is_open { "this address opens in your browser" } else { "open this address in a browser" };
@@ -79,43 +79,110 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
 
     let clock = MonotonicClock::start();
     let mut next_tick = Time(0);
-    let mut speed = 0.0;
     while !server.is_ending() {
         let until_tick = Duration::from_micros(next_tick.since(clock.now()).0);
         match server.inputs.recv_timeout(until_tick) {
-            Ok(input) => speed = on_input(session, input, speed)?,
+            Ok(PageInput::Preview(ring, reply)) => {
+                let cluster = session.subject.simulated().map(|simulated| &simulated.cluster);
+                // Sending fails if the page has gone.
+                let _ =
+                    reply.send(cluster.map(|it| layers::preview(it, ring.vnodes, ring.replicas, ring.key.as_deref())));
+                continue;
+            }
+            Ok(input) => on_input(session, input, &mut panel)?,
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
                 next_tick = clock.now().plus(TICK);
-                if speed == 0.0 {
+                if panel.speed == 0.0 {
                     continue;
                 }
                 // Rounded up, or time would stand still at a very low speed.
-                let duration = Time((TICK.0 as f64 * speed).ceil() as u64);
+                let duration = Time((TICK.0 as f64 * panel.speed).ceil() as u64);
                 run_time(session, duration, || clock.now() < next_tick)?;
             }
         }
-        publish(session, speed);
+        publish(session, &panel);
     }
     Ok(Flow::Exit)
 }
 
-/// Handles an input of the page, and returns the speed of time from now on. Going back in time stops it.
-fn on_input(session: &mut Session, input: PageInput, speed: f64) -> Result<f64, ShellError> {
-    // The time that has run so far must be logged as an `advance` before the next command is.
-    if let Some(simulated) = session.subject.simulated() {
-        simulated.stop_time();
-    }
+/// The state of the page's controls that the session does not know.
+#[derive(Default)]
+struct Panel {
+    /// Virtual seconds for each real second.
+    speed: f64,
+    notice: Option<String>,
+}
 
-    let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
-    match input {
-        PageInput::Speed(speed) => Ok(speed),
+fn live_state(session: &mut Session, Panel { speed, notice }: &Panel) -> LiveState {
+    let lesson = session.lesson.as_ref().map(|lesson| lesson.waits_for());
+    let only_previews = fixed_ring(session);
+    let Some(simulated) = session.subject.simulated() else { return LiveState::default() };
+    let config = simulated.cluster.config();
+    let settings = Some(RingSettings::of(&simulated.cluster, config.vnodes, config.replicas));
+    let can_undo = !simulated.branches.is_empty();
+    let controls = Controls { speed: *speed, lesson, settings, only_previews, notice: notice.clone(), can_undo };
+    LiveState { recording: simulated.cluster.recording(&simulated.title), controls }
+}
+
+/// Returns the reason why the session cannot be replayed with another ring, if there is one.
+fn fixed_ring(session: &Session) -> Option<&'static str> {
+    if session.lesson.is_some() {
+        Some("a lesson keeps its ring")
+    } else {
+        session.data_dir.is_some().then_some("a data directory keeps its ring")
+    }
+}
+
+/// Handles an input of the page. Going back in time stops the clock.
+fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Result<(), ShellError> {
+    session.interrupt.set(false);
+    let fixed_ring = fixed_ring(session);
+    let has_directory = session.data_dir.is_some() && session.lesson.is_none();
+    let Some(simulated) = session.subject.simulated() else { return Ok(()) };
+    // The time that has run so far must be logged as an `advance` before the next command is.
+    simulated.stop_time();
+
+    let (notice, line) = match input {
+        PageInput::Speed(speed) => {
+            panel.speed = speed;
+            return Ok(());
+        }
+        // The notice stays while it has the button that brings dropped commands back.
         PageInput::Line(line) => {
-            let before = now(session);
-            session.run_typed(&line, LineOrigin::Page)?;
-            Ok(if now(session) < before { 0.0 } else { speed })
+            (Ok(if simulated.branches.is_empty() { None } else { panel.notice.take() }), Some(line))
+        }
+        // Writes on a disk are dropped only by the button that says so.
+        PageInput::Continue(PastMoment { line: Some(_), .. }) if has_directory => {
+            (Ok(Some(KEEPS_DATA.to_owned())), None)
+        }
+        PageInput::Continue(PastMoment { commands, virtual_us, line }) => {
+            panel.speed = 0.0;
+            (simulated.continue_from(commands, virtual_us), line.map(String::into_bytes))
+        }
+        PageInput::Undo => (simulated.restore_branch().map(|()| Some(RESTORED.to_owned())), None),
+        PageInput::Replay(OtherRing { vnodes, replicas, .. }) if fixed_ring.is_none() => {
+            let notice = format!("Replayed on a new cluster: kvsim ui --vnodes {vnodes} --replicas {replicas}");
+            (simulated.replay_with(vnodes, replicas).map(|()| Some(notice)), None)
+        }
+        PageInput::Replay(_) | PageInput::Preview(..) => return Ok(()),
+    };
+
+    // A line that was meant for the past must not run in the present.
+    let line = if notice.is_ok() { line } else { None };
+    panel.notice = notice.unwrap_or_else(|error| {
+        let diagnostic = error.diagnostic();
+        Some(format!("{}{}", diagnostic.summary(), diagnostic.hint.map_or(String::new(), |hint| format!("; {hint}"))))
+    });
+    if let Some(line) = line {
+        let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
+        let before = now(session);
+        session.run_typed(&line, LineOrigin::Page)?;
+        if now(session) < before {
+            panel.speed = 0.0;
         }
     }
+    Ok(())
 }
 
 /// Lets `duration` of virtual time pass, or less if the machine is too slow for that.
@@ -133,6 +200,9 @@ fn run_time(session: &mut Session, mut duration: Time, is_in_time: impl Fn() -> 
     Ok(())
 }
 
+const KEEPS_DATA: &str = "The command was not run: in the past it would drop later writes from the data directory. \
+    Press Continue from here, or go to the end of the time line.";
+const RESTORED: &str = "The dropped commands are back. The version that you have left is kept too.";
 /// The real time between two updates while time runs.
 const TICK: Time = Time(100_000);
 /// The virtual time between two checks of the real clock.

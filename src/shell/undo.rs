@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::CtrlC;
 use crate::api::Fault;
 use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
+use crate::command::numbers::duration_literal;
 use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
@@ -44,6 +45,7 @@ pub struct UndoLog {
 }
 
 /// A command that changed something.
+#[derive(Clone)]
 pub struct UndoEntry {
     /// The command as it was typed.
     text: String,
@@ -152,6 +154,52 @@ impl UndoLog {
         self.rewind(cluster, count, Some(time), progress)
     }
 
+    /// Finds the moment at a past `time` that comes before the transcript's entry `end`. It is never before the checkpoint.
+    ///
+    /// Returns the arguments `count` and `until` of [`UndoLog::rewind`], and the first entry of the transcript that goes.
+    pub fn find_moment(&self, cluster: &Cluster, end: u64, time: Time) -> (usize, Option<Time>, u64) {
+        let count = self.entries.partition_point(|entry| entry.position < end).max(self.checkpoint);
+        let ended = self.entries.get(count).map_or(cluster.now(), |next| next.began);
+        match self.entries[self.checkpoint..count].last() {
+            Some(last) if time < ended && time <= last.began => self.find_moment(cluster, last.position, time),
+            Some(_) if time < ended => (count, Some(time), end),
+            _ => (count, None, end),
+        }
+    }
+
+    /// Returns the lines of a script that repeats the entries after the checkpoint.
+    pub fn script(&self) -> String {
+        let lines = |entry: &UndoEntry| {
+            let Some(ReplayPoint::Time(time)) = entry.stop else { return format!("{}\n", entry.text) };
+            // A command may end exactly where it was stopped. The `goto` must go back all the same.
+            let goes_on = matches!(entry.command, Command::Advance { duration } if entry.began.plus(duration) > time);
+            let beyond = if goes_on { "" } else { "advance 1us\n" };
+            format!("{}\n{beyond}goto {}\n", entry.text, duration_literal(time))
+        };
+        self.entries[self.checkpoint..].iter().map(lines).collect()
+    }
+
+    /// Returns the first configuration and the commands, to run them on another cluster. `now` is the end of the last.
+    ///
+    /// A stopped command would not stop at the same place there. If it wrote nothing, it becomes an `advance` of the time
+    /// that it took. Otherwise the session is refused.
+    pub fn commands(&self, now: Time) -> Result<(ClusterConfig, Vec<(String, Command)>), CommandError> {
+        if let Some(why) = self.entries.iter().find_map(UndoEntry::changed_file) {
+            return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
+        }
+        let only_waits = |it: &Command| is_read(it) || matches!(it, Command::Advance { .. } | Command::GoTo { .. });
+        if let Some(stopped) = self.entries.iter().find(|entry| entry.stop.is_some() && !only_waits(&entry.command)) {
+            let why = format!("'{}' was stopped in the middle", escape::abbreviated(stopped.text.as_bytes()));
+            return Err(cannot_undo(&why, "go back to before that command, then move the slider again"));
+        }
+        let ends = self.entries.iter().skip(1).map(|next| next.began).chain([now]);
+        let command = |(entry, ended): (&UndoEntry, Time)| match (entry.stop, ended.since(entry.began)) {
+            (Some(_), duration) => (format!("advance {}", duration_literal(duration)), Command::Advance { duration }),
+            (None, _) => (entry.text.clone(), entry.command.clone()),
+        };
+        Ok((self.config.clone(), self.entries.iter().zip(ends).map(command).collect()))
+    }
+
     /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time.
     pub fn rewind(&mut self, cluster: &mut Cluster, count: usize, until: Option<Time>, bar: ProgressFn<'_>) -> Undone {
         self.check_sound()?;
@@ -167,7 +215,7 @@ impl UndoLog {
 
         let mut replayed = replayed?;
         let first_undone = self.entries.get(count).map_or(u64::MAX, |entry| entry.position);
-        replayed.take_transcript(cluster, first_undone);
+        replayed.set_transcript(cluster.transcript(), first_undone);
         *cluster = replayed;
 
         let undone = self.entries.split_off(count).into_iter();

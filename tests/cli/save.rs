@@ -94,7 +94,7 @@ fn recording_matches_command_output() {
     assert_eq!(Vec::from_iter(marks), ["election", "failed", "fault", "heal", "ring"]);
     assert_eq!(
         of(&events, "ring").next_back().unwrap()["members"],
-        json!([["node1", 128], ["node3", 128], ["node4", 128]])
+        json!([["node1", 128, 1], ["node3", 128, 3], ["node4", 128, 4]])
     );
 }
 
@@ -280,18 +280,47 @@ fn svg_shows_last_explain_or_ring() {
     let (svg, _) = saved("a.svg", &["-c", "kill node3; explain put apple red --consistency all; stats"]);
     assert!(svg.contains("<title>put apple = red<") && svg.matches("put, lost").count() == 1, "{svg}");
     for commands in ["stats", "explain get apple; ring", "explain put a 1; back"] {
-        assert!(saved("a.svg", &["-c", commands]).0.contains("<title>3 nodes, 384 virtual nodes<"));
+        assert!(saved("a.svg", &["-c", commands]).0.contains(">3 nodes, 384 virtual nodes"));
     }
 }
 
 #[test]
-fn readme_command_reproduces_ring_svg() {
-    let line = include_str!("../../README.md").lines().find(|line| line.contains("--save ring.svg")).unwrap();
+fn svg_compares_only_with_enough_keys() {
+    let svg = |commands| saved("a.svg", &["-c", commands]).0;
+    assert!(svg("fill 200; addnode node4; stats").contains("hash mod N"));
+    assert!(svg("fill 200; addnode node4; removenode node1").contains("<title>node1 leaves"));
+    assert!(svg("fill 20; partition node3; put a 1 --via node3 --consistency one; kill node3; advance 9s; removenode node3 --force").contains("Lost with node3"));
+    let few = svg("fill 20; addnode node4");
+    assert!(few.contains("<title>node4 joins") && !few.contains("hash mod N"));
+    assert!(svg("fill 20; addnode node4; clear --data --yes; put a 1; addnode node5").contains("<title>5 nodes, 640"));
+}
+
+#[test]
+fn dots_follow_the_stored_keys() {
+    // `save FILE.svg` lists the keys of the nodes, but the page has only the recorder's sample.
+    for commands in [
+        "fill 30; del key3; put brief 1 --ttl 1s; put kept 1 --ttl 1s; put kept 2; advance 2s",
+        "fill 30; clear --data --yes; put a 1",
+        "fill 2100; put a 1",
+        "fill 30; addnode node4; kill node1; removenode node1 --force; ring",
+    ] {
+        let (page, _) = saved("a.html", &["-c", commands]);
+        let data = parsed(page.split_once(r#"type="application/json">"#).unwrap().1.split_once('<').unwrap().0);
+        let last = |kind| of(data["recordings"][0]["events"].as_array().unwrap(), kind).last().unwrap()["id"].clone();
+        let name = format!("dots/{}/{}", last("ring").as_str().unwrap(), last("keys").as_str().unwrap());
+        let dots = data["layers"][&name]["svg"].as_str().unwrap();
+        assert!(saved("a.svg", &["-c", commands]).0.contains(dots), "{commands}");
+    }
+}
+
+#[test]
+fn readme_command_reproduces_its_picture() {
+    let line = include_str!("../../README.md").lines().find(|line| line.contains("--save join.svg")).unwrap();
     let [flags, commands, _] = line.split_once("kvsim ").unwrap().1.split('"').collect::<Vec<_>>()[..] else {
         panic!("{line}")
     };
     let arguments: Vec<&str> = flags.split_whitespace().chain([commands]).collect();
-    assert_eq!(saved("ring.svg", &arguments).0, include_str!("../../.github/ring.svg"));
+    assert_eq!(saved("join.svg", &arguments).0, include_str!("../../.github/join.svg"));
 }
 
 #[test]

@@ -106,7 +106,10 @@ fn foreign_requests_and_file_commands_are_rejected() {
     let mut ui = Ui::start(&[]);
     let (own, other) = (format!("Host: {}", ui.host), Ui::start(&[]));
     assert_eq!(ui.status(&format!("GET /{}", ui.query), &own, ""), 200);
-    for start in ["GET /", "GET /updates", "POST /command", "POST /speed", "POST /complete", "POST /stop"] {
+    let posts = "command speed complete stop continue undo replay preview layer".split(' ');
+    for start in
+        &Vec::from_iter(posts.map(|path| format!("POST /{path}")).chain(["GET /", "GET /updates"].map(String::from)))
+    {
         for (query, headers, status) in [
             ("", own.clone(), 403),
             ("?token=", own.clone(), 403),
@@ -124,6 +127,8 @@ fn foreign_requests_and_file_commands_are_rejected() {
         }
     }
     assert_eq!(["NaN", "-1", "11"].map(|speed| ui.post("/speed", speed)), [400; 3]);
+    let rings = [r#"{"vnodes":0,"replicas":1}"#, r#"{"vnodes":1,"replicas":8}"#, "{}"];
+    assert_eq!(rings.map(|ring| [ui.post("/replay", ring), ui.post("/preview", ring)]), [[400; 2]; 3]);
     ui.run("save a.html; source a; load a; dump a; lesson a; latency file:a; exit; benchmark");
     assert_eq!([ui.count("KV-E147"), ui.count("not allowed in the browser"), ui.count("kill")], [6, 2, 0]);
     assert_eq!(fs::read_dir(ui.folder.path()).unwrap().count(), 0);
@@ -155,13 +160,97 @@ fn realtime_session_saves_replayable_script() {
         ui.wait(|update| update["virtual_us"].as_u64() > Some(then + 2_500_000));
     }
     assert_eq!(ui.run("back")["speed"], 0.0);
+    replayable_script(&mut ui);
+}
+
+/// Returns the script of a session, after checking that it reaches the session's event hash.
+fn replayable_script(ui: &mut Ui) -> String {
     let script = ui.end("a.kvsim");
     kvsim(ui.folder.path()).args(["run", "a.kvsim", "--save", "b.kvsim"]).output().unwrap();
+    assert_eq!(fs::read_to_string(ui.folder.path().join("b.kvsim")).unwrap(), script);
+    script
+}
+
+#[test]
+fn continued_session_saves_replayable_script() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.run("put a 1; put b 1; back; advance 5s; kill node1");
+    ui.post("/continue", r#"{"commands": 3, "virtual_us": 2000000, "line": "put c 1"}"#);
     assert_eq!(
-        fs::read_to_string(ui.folder.path().join("b.kvsim")).unwrap(),
-        script,
-        "its last line is the event hash"
+        ui.wait(|update| update["can_undo"] == true)["notice"],
+        "Continued from 2.000 s, and dropped 2 later commands."
     );
+    assert_eq!(ui.run("get c")["can_undo"], true);
+    assert!(replayable_script(&mut ui).contains("\nput a 1\nadvance 5s\ngoto 2s\nput c 1\nget c\n"));
+}
+
+#[test]
+fn undo_restores_dropped_writes_in_data_directory() {
+    let mut ui = Ui::start(&["--data-dir", "data", "--save", "a.kvsim"]);
+    let hash = ui.run("put a 1; put b 2")["event_hash"].clone();
+    ui.post("/continue", r#"{"commands": 0, "virtual_us": 0, "line": "put c 3"}"#);
+    assert_eq!(ui.wait(|update| update["notice"].is_string())["event_hash"], hash);
+    ui.post("/continue", r#"{"commands": 0, "virtual_us": 0}"#);
+    assert_ne!(ui.wait(|update| update["can_undo"] == true)["event_hash"], hash);
+    ui.post("/undo", "");
+    // A data directory is never replayed in memory.
+    ui.post("/replay", r#"{"vnodes": 1, "replicas": 1}"#);
+    assert_eq!(ui.run("nodes")["event_hash"], hash);
+    ui.end("a.kvsim");
+    kvsim(ui.folder.path()).args(["--data-dir", "data", "-c", "dump keys.tsv"]).assert().success();
+    assert!(fs::read_to_string(ui.folder.path().join("keys.tsv")).unwrap().contains("b\t2"));
+}
+
+#[test]
+fn undo_reaches_every_branch() {
+    let mut ui = Ui::start(&[]);
+    ui.run("kill node1; kill node2; kill node3");
+    for commands in [2, 1] {
+        ui.post("/continue", &format!(r#"{{"commands": {commands}, "virtual_us": 0}}"#));
+    }
+    let kills = [(); 3].map(|()| {
+        ui.post("/undo", "");
+        ui.run("nodes");
+        ui.count("kill node")
+    });
+    assert_eq!(kills, [2, 3, 1]);
+}
+
+#[test]
+fn command_stopped_at_its_end_is_replayable() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.run("put a 1; goto 150ms; advance 300ms; goto 150ms; put b 1");
+    ui.post("/continue", r#"{"commands": 3, "virtual_us": 150000}"#);
+    ui.run("back");
+    replayable_script(&mut ui);
+}
+
+#[test]
+fn replay_refuses_stopped_writes() {
+    let mut ui = Ui::start(&[]);
+    let hash = ui.run("fill 100; goto 50ms")["event_hash"].clone();
+    ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
+    let update = ui.wait(|update| update["notice"].is_string());
+    assert!(update["event_hash"] == hash && update["notice"].to_string().contains("was stopped"), "{update}");
+}
+
+#[test]
+fn continuing_keeps_the_commands_of_a_lesson() {
+    let mut ui = Ui::start(&[]);
+    ui.run("lesson 3; kill node1");
+    ui.post("/continue", r#"{"commands": 0, "virtual_us": 0}"#);
+    assert_eq!(ui.wait(|update| update["can_undo"] == true)["lesson"], "question");
+    assert_eq!([ui.count("kill node2"), ui.count("kill node1")], [1, 0]);
+}
+
+#[test]
+fn replayed_session_saves_replayable_script() {
+    let mut ui = Ui::start(&["--save", "a.kvsim"]);
+    ui.run("put a 1; advance 9s; goto 1s; addnode node4");
+    ui.post("/replay", r#"{"vnodes": 4, "replicas": 2}"#);
+    assert_eq!(ui.run("get a")["settings"], serde_json::json!({ "vnodes": 4, "replicas": 2, "read": 2, "write": 2 }));
+    let script = replayable_script(&mut ui);
+    assert!(script.contains("--replicas 2 --vnodes 4") && !script.contains("9s"), "{script}");
 }
 
 #[test]

@@ -6,28 +6,32 @@
 
 mod keys;
 mod logs;
+mod sample;
 pub(in crate::cluster) mod state;
 mod tape;
 mod traffic;
 mod transcript;
 
-use std::collections::VecDeque;
+use std::sync::Arc;
 
 use self::keys::{PendingWrite, TypedKeys};
 use self::logs::LogRecorder;
+use self::sample::KeySampler;
 use self::state::StateRecorder;
 use self::tape::{GroupId, Sample, Tape};
 use super::metrics::OperationKind;
+use crate::api::movement::MoveTracker;
 use crate::api::recording::{
-    Activity, AsText, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, TimedEvent,
+    Activity, AsText, Movement, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue,
+    TimedEvent, Transcript, content_id,
 };
 use crate::api::stats::OpStatus;
-use crate::api::{Error, OpReport, WriteSummary};
+use crate::api::{Error, OpReport, RingChangeReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::event::SimEvent;
-use crate::cluster::world::observation::{Crash, LossCause, Observation};
+use crate::cluster::world::observation::{ChangeKind, Crash, LossCause, Observation};
 use crate::node::{ClientOp, NodeEvent};
 use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
@@ -40,12 +44,12 @@ pub(in crate::cluster) struct Recorder {
     tape: Tape,
     state: StateRecorder,
     logs: LogRecorder,
+    sampler: KeySampler,
     /// True if the ring, a fault or the state of a node may have changed.
     is_state_stale: bool,
     /// Marks that wait for that change to be recorded.
     marks: Vec<RecordedEvent>,
-    /// Commands, answers and paragraphs, each with its position. The oldest are dropped.
-    transcript: VecDeque<(u64, TimedEvent)>,
+    transcript: Transcript,
     /// The number of messages that were sent before the recording began.
     earlier_messages: u64,
     /// The request that a node is receiving, if it may change a key.
@@ -66,6 +70,7 @@ impl Recorder {
     pub fn new(world: &World) -> Recorder {
         let mut recorder =
             Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
+        recorder.sampler.reset(&world.stored_keys().keys);
         recorder.between_commands(world);
         recorder
     }
@@ -131,6 +136,7 @@ impl Recorder {
             Observation::Answered { id, client, answer } => {
                 self.on_end(world, id, &client.request.key, answer);
                 self.on_losses(world, id, acks);
+                self.sampler.on_answer(world, client, OpStatus::of(answer));
             }
 
             Observation::Created(member) => self.mark_node(world, member.id, "ring", "begins to join the ring"),
@@ -146,6 +152,11 @@ impl Recorder {
             Observation::Restarted { node, .. } => {
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, "heal", "restarts");
+            }
+            Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
+            Observation::ChangeEnded { kind: ChangeKind::Clear(_), .. } => {
+                self.sampler.reset(&world.stored_keys().keys);
+                self.is_state_stale = true;
             }
             Observation::HostRemoved(_)
             | Observation::Damaged { .. }
@@ -178,6 +189,15 @@ impl Recorder {
         }
     }
 
+    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
+        let stored = world.stored_keys();
+        // A removal by force may have lost keys.
+        self.sampler.reset(&stored.keys);
+        if let Some(movement) = Movement::of(tracker, report, &stored, world.topology.record().copies) {
+            self.marks.push(RecordedEvent::Moved { id: content_id(&movement), movement: Arc::new(movement) });
+        }
+    }
+
     fn on_disk_work(&mut self, world: &World, has_failed: bool) {
         self.is_state_stale |= has_failed;
         self.logs.on_commit(world, &mut self.tape);
@@ -204,6 +224,7 @@ impl Recorder {
         let is_forced = is_forced || !self.marks.is_empty();
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
+        self.sampler.record(world.now, &mut self.tape, is_forced);
         self.tape.keep(world.now, self.marks.drain(..));
     }
 

@@ -404,7 +404,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
     command(Session, "save", "save the session as a page or a script", &[FILE])
         .flags(&[switch("--yes", "overwrites the file without asking")])
-        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last explain, where, ring or plot, .edn or .history.jsonl for the history of what the clients saw.")
+        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last addnode, removenode, where, ring, explain or plot, .edn or .history.jsonl for the history of what the clients saw.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
     command(Session, "source", "run a script", &[FILE])

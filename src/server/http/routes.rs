@@ -59,6 +59,7 @@ pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/kv/{*key}", key)
         .route("/", get(async || ui::page(html(&PageData::Watch).into())))
         .route("/updates", get(updates))
+        .route("/layer", post(async |app: App<S>, body| ui::layer(&app.service.snapshot().await?, body).await))
         .route("/status", get(|app, uri| page(app, uri, StatusView::Status)))
         .route("/ring", get(|app, uri| page(app, uri, StatusView::Ring)))
         .route("/members", get(|app, uri| page(app, uri, StatusView::Members)))
@@ -116,7 +117,7 @@ async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Res
 /// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
 async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     let state = LiveState { recording: app.service.snapshot().await?, ..LiveState::default() };
-    Ok(ui::event_stream(state.update(&LiveState::default()).into()))
+    Ok(ui::event_stream(format!("retry: 1000\n{}", state.update(&LiveState::default())).into()))
 }
 
 async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `GET /` | the page |
 //! | `GET /updates` | server-sent events |
-//! | `POST /command`, `/speed`, `/stop` | 204 |
-//! | `POST /complete` | JSON |
+//! | `POST /command`, `/speed`, `/stop`, `/continue`, `/undo`, `/replay` | 204 |
+//! | `POST /complete`, `/layer`, `/preview` | JSON |
 //!
 //! Every request needs `?token=` with a secret, since other users of the machine can connect too. Pages of other origins
 //! are refused as by [every server](super).
@@ -23,21 +23,26 @@ use std::{future, io};
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, REFERRER_POLICY};
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use hyper::body::Frame;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Runtime};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
-use crate::page::LiveState;
+use crate::api::recording::Recording;
+use crate::page::layers::{self, Preview};
+use crate::page::{LiveState, json};
 use crate::server::Termination;
 use crate::types::clock::boot_id::random;
+use crate::types::{MAX_COPIES, MAX_VNODES, Time};
 
 /// An input from the page.
 #[derive(Debug)]
@@ -46,6 +51,32 @@ pub enum PageInput {
     Line(Vec<u8>),
     /// The virtual seconds that are to pass in each real second.
     Speed(f64),
+    /// The session is to go on from a moment in its past.
+    Continue(PastMoment),
+    /// The commands that this has dropped are to come back.
+    Undo,
+    /// The session is to be replayed on a cluster with another ring.
+    Replay(OtherRing),
+    /// Such a ring is only to be drawn.
+    Preview(OtherRing, oneshot::Sender<Option<Preview>>),
+}
+
+/// A moment of a session, and perhaps a line to run there.
+#[derive(Debug, Deserialize)]
+pub struct PastMoment {
+    /// The number of commands that have begun.
+    pub commands: usize,
+    pub virtual_us: Time,
+    pub line: Option<String>,
+}
+
+/// The values of the sliders.
+#[derive(Debug, Deserialize)]
+pub struct OtherRing {
+    pub vnodes: u16,
+    pub replicas: u8,
+    /// The key in focus.
+    pub key: Option<String>,
 }
 
 /// The completions of a line.
@@ -72,12 +103,15 @@ pub struct UiServer {
     runtime: Runtime,
 }
 
+type Ui = State<Arc<UiState>>;
+
 struct UiState {
     /// `token=` and the secret.
     query: String,
     html: Bytes,
     inputs: SyncSender<PageInput>,
-    state: watch::Sender<Arc<LiveState>>,
+    /// The state, and the number of states before it.
+    state: watch::Sender<(u64, Arc<LiveState>)>,
     complete: Completer,
     interrupt: Arc<AtomicBool>,
     is_ending: AtomicBool,
@@ -107,12 +141,17 @@ impl UiServer {
         });
 
         let router = Router::new()
-            .route("/", get(async |ui: State<Arc<UiState>>| page(ui.html.clone())))
+            .route("/", get(async |ui: Ui| page(ui.html.clone())))
             .route("/updates", get(updates))
-            .route("/command", post(async |ui: State<Arc<UiState>>, body| ui.send(PageInput::Line(read(body).await?))))
+            .route("/command", post(async |ui: Ui, body| ui.send(PageInput::Line(read(body).await?))))
             .route("/speed", post(speed))
+            .route("/continue", post(async |ui: Ui, body| ui.send(PageInput::Continue(parse(body).await?))))
+            .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
+            .route("/replay", post(async |ui: Ui, body| ui.send(PageInput::Replay(other_ring(body).await?))))
+            .route("/preview", post(preview))
+            .route("/layer", post(async |ui: Ui, body| layer(&ui.present().1.recording, body).await))
             .route("/complete", post(completions))
-            .route("/stop", post(async |ui: State<Arc<UiState>>| ui.stop()))
+            .route("/stop", post(async |ui: Ui| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
             .with_state(Arc::clone(&shared));
         let server = HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
@@ -147,7 +186,7 @@ impl UiServer {
 
     /// Shows a state on all pages. A slow page skips states.
     pub fn publish(&self, state: LiveState) {
-        self.shared.state.send_replace(Arc::new(state));
+        self.shared.state.send_modify(|(number, shown)| (*number, *shown) = (*number + 1, Arc::new(state)));
     }
 
     /// Returns true after a signal to end.
@@ -172,13 +211,17 @@ impl UiState {
         Ok(StatusCode::NO_CONTENT)
     }
 
+    fn present(&self) -> (u64, Arc<LiveState>) {
+        self.state.borrow().clone()
+    }
+
     fn stop(&self) -> StatusCode {
         self.interrupt.store(true, Ordering::Relaxed);
         StatusCode::NO_CONTENT
     }
 }
 
-async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Result<Response, HttpError> {
+async fn authorize(ui: Ui, request: Request, next: Next) -> Result<Response, HttpError> {
     let query = request.uri().query().unwrap_or_default();
     // The comparison does not stop at the first difference, so its time does not tell how much of a guess is right.
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
@@ -199,7 +242,27 @@ pub(super) fn event_stream(body: Body) -> Response {
     ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-async fn updates(ui: State<Arc<UiState>>) -> Response {
+/// Answers with the drawing that the body names, or with `null` if the recording no longer has its subject.
+pub(super) async fn layer(recording: &Recording, body: Body) -> Result<Response, HttpError> {
+    let name = read(body).await?;
+    Ok(([(CONTENT_TYPE, JSON)], json(&layers::draw(recording, &String::from_utf8_lossy(&name)))).into_response())
+}
+
+async fn preview(ui: Ui, body: Body) -> Result<Response, HttpError> {
+    let (reply, preview) = oneshot::channel();
+    ui.send(PageInput::Preview(other_ring(body).await?, reply))?;
+    Ok(([(CONTENT_TYPE, JSON)], json(&preview.await.ok().flatten())).into_response())
+}
+
+async fn updates(ui: Ui, headers: HeaderMap) -> Response {
+    // A browser opens only six connections to a server, for all its tabs. So further tabs get one update, and ask again.
+    if ui.state.receiver_count() >= MAX_STREAMS {
+        let (number, state) = ui.present();
+        let is_known = headers.get("last-event-id").is_some_and(|known| *known == number.to_string());
+        let update = if is_known { "\n".to_owned() } else { state.update(&LiveState::default()) };
+        return event_stream(format!("retry: 300\nid: {number}\n{update}").into());
+    }
+
     let (sender, receiver) = mpsc::channel(1);
     let mut states = ui.state.subscribe();
     // A new page gets the present state at once.
@@ -213,8 +276,8 @@ async fn updates(ui: State<Arc<UiState>>) -> Response {
                 Err(_) => ":\n\n".to_owned(),
                 Ok(Err(_)) => return,
                 Ok(Ok(())) => {
-                    let old = std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update()));
-                    known.update(&old)
+                    let old = std::mem::replace(&mut known, Arc::clone(&states.borrow_and_update().1));
+                    format!("retry: 1000\n{}", known.update(&old))
                 }
             };
             permit.send(event);
@@ -234,7 +297,7 @@ impl hyper::body::Body for ChannelBody {
     }
 }
 
-async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, HttpError> {
+async fn speed(ui: Ui, body: Body) -> Result<StatusCode, HttpError> {
     let text = read(body).await?;
     match String::from_utf8_lossy(&text).parse::<f64>() {
         Ok(speed) if (0.0..=10.0).contains(&speed) => ui.send(PageInput::Speed(speed)),
@@ -242,15 +305,30 @@ async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, HttpEr
     }
 }
 
-async fn completions(ui: State<Arc<UiState>>, body: Body) -> Result<Response, HttpError> {
+async fn completions(ui: Ui, body: Body) -> Result<Response, HttpError> {
     let line = read(body).await?;
     let completion = (ui.complete)(&String::from_utf8_lossy(&line));
     Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default()).into_response())
+}
+
+async fn other_ring(body: Body) -> Result<OtherRing, HttpError> {
+    let ring: OtherRing = parse(body).await?;
+    if (1..=MAX_VNODES).contains(&ring.vnodes) && (1..=MAX_COPIES).contains(&ring.replicas.into()) {
+        return Ok(ring);
+    }
+    Err(HttpError::bad_request("the ring is invalid", "send 1 to 4,096 virtual nodes, and 1 to 7 replicas"))
+}
+
+async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, HttpError> {
+    let invalid = |_| HttpError::bad_request("the body is invalid", "reload the page");
+    serde_json::from_slice(&read(body).await?).map_err(invalid)
 }
 
 async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
     request::body(body, MAX_LINE_BYTES, HttpLimits::default().body).await
 }
 
+/// The number of pages that keep a connection for their updates.
+const MAX_STREAMS: usize = 3;
 const MAX_WAITING_INPUTS: usize = 64;
 const MAX_LINE_BYTES: usize = 1 << 20;

@@ -3,7 +3,7 @@ use super::*;
 fn greeting(nodes: usize, levels: Levels) -> String {
     let (cluster, _) =
         Cluster::open(ClusterConfig { nodes, levels, ..ClusterConfig::default() }, Backing::Memory).unwrap();
-    let ids = node_ids(&cluster);
+    let ids = cluster.members();
     format!("{}\n{}", banner(&cluster, &ids, "in memory").join("\n"), suggestions(&ids))
 }
 

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::{Flow, LineContext, LineOrigin, Session, Subject};
 use crate::api::Error;
-use crate::api::recording::QuizQuestion;
+use crate::api::recording::{QuizQuestion, RecordedEvent};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
@@ -152,8 +152,8 @@ impl Session {
         {
             lesson.chapter = chapter;
             lesson.step = 0;
-            // The recording has the title of the cluster's first chapter, so this title becomes a paragraph.
-            simulated.record_step(&Step::Say(title));
+            // The title of the recording is that of the cluster's first chapter.
+            simulated.cluster.narrate(|| RecordedEvent::Chapter { text: title });
         }
         self.play(0)
     }

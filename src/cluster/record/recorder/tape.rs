@@ -306,7 +306,7 @@ const MAX_TYPED_OPERATIONS: usize = 150;
 const RECENT_OPERATIONS: usize = 2_048;
 const MAX_GROUP_EVENTS: usize = 120;
 const MAX_SPANS: usize = 320;
-/// 1 MB, less the page (150 KB), the counts (37 KB), the last block of traffic and a transcript.
+/// 1 MB, less the page (165 KB), the counts (37 KB), the last block of traffic and a transcript.
 const BUDGET_BYTES: usize = 780_000;
 /// The usual size of a typed operation with its command and answer.
 const TYPED_OPERATION_BYTES: usize = 2_500;

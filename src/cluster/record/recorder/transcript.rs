@@ -1,7 +1,7 @@
 //! The transcript: commands, answers and the text of lessons. A replay cannot make them again, so it inherits them.
 
 use super::Recorder;
-use crate::api::recording::{RecordedEvent, TimedEvent};
+use crate::api::recording::{RecordedEvent, TimedEvent, Transcript};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 use crate::types::Time;
@@ -24,9 +24,13 @@ impl Recorder {
         self.transcript.back().map_or(0, |(position, _)| *position)
     }
 
+    pub fn transcript(&self) -> Transcript {
+        self.transcript.clone()
+    }
+
     /// Takes the entries of `original` that are before position `end`, and not after `now`.
-    pub fn take_transcript(&mut self, original: &mut Recorder, end: u64, now: Time) {
-        self.transcript = std::mem::take(&mut original.transcript);
+    pub fn set_transcript(&mut self, original: Transcript, end: u64, now: Time) {
+        self.transcript = original;
         self.transcript.retain(|(position, event)| *position < end && event.virtual_us <= now);
         // The replay may have fewer events than the original. No entry may sort after events that are still to come.
         for (_, event) in &mut self.transcript {

@@ -1,4 +1,5 @@
-import { changeRate, cluster, seek, step, stepCommand, stepMark, toEnd, togglePlay } from "./player";
+import { changeRate, cluster, seek, step, stepCommand, stepMark, toEnd } from "./player";
+import { togglePlay } from "./server";
 import { explain, panel, resetView } from "./view";
 
 /** Each row has the keys as the help shows them, their meaning, and their actions. */
@@ -17,12 +18,13 @@ export const SHORTCUTS: [string, string, Record<string, () => unknown>][] = [
   ["M", "show the messages of the key", { m: () => (panel.value = {}) }],
   ["K", "find a key", { k: () => document.getElementById("key")?.focus() }],
   ["/", "go to the prompt of kvsim ui", { "/": () => document.getElementById("prompt")?.focus() }],
-  ["Esc", "close the panel", { Escape: resetView }],
+  ["Esc", "close the panel, end a preview", { Escape: resetView }],
 ];
 
 export function onKey(event: KeyboardEvent) {
   const target = event.target as HTMLElement;
   if (event.ctrlKey || event.metaKey || event.altKey || target.closest("dialog")) return;
+  if (target.matches(".settings input") && event.key !== "Escape") return;
   if (target.matches("select, input:not([type=range])")) {
     if (event.key === "Escape") target.blur();
     return;

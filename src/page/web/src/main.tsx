@@ -1,26 +1,29 @@
-// The page. model/ computes from a recording, picture/ draws the ring, and panels/ has everything around it.
+// The page. model/ computes from a recording, picture/ shows the cluster, and panels/ has everything around it.
 import { effect } from "@preact/signals";
 import { render } from "preact";
 import { onKey } from "./keyboard";
 import { Actions } from "./panels/Actions";
-import { Caption, Narration } from "./panels/Caption";
+import { Caption } from "./panels/Caption";
 import { Diagram } from "./panels/Diagram";
 import { Findings } from "./panels/Findings";
 import { Header } from "./panels/Header";
-import { KeyFinder } from "./panels/KeyFinder";
 import { NodeDetails, NodeList } from "./panels/NodeDetails";
 import { Prompt } from "./panels/Prompt";
-import { Timeline } from "./panels/Timeline";
+import { Sliders } from "./panels/Sliders";
+import { Notice, Timeline } from "./panels/Timeline";
 import { Transcript } from "./panels/Transcript";
-import { Conditions, Picture } from "./picture/Picture";
-import { data, run } from "./player";
+import { Picture } from "./picture/Picture";
+import { data, heading } from "./player";
 import { connect } from "./server";
 import { chapters, openChapter, panel } from "./view";
+import "../../svg/ring/ring.css";
 import "./styles/page.css";
 import "./styles/stage.css";
+import "./styles/picture.css";
 import "./styles/panels.css";
 import "./styles/timeline.css";
 import "./styles/findings.css";
+import "./styles/layout.css";
 
 const recorded = data.mode !== "watch";
 
@@ -33,23 +36,26 @@ function Page() {
   return (
     <>
       <Header />
-      <main>
+      <main class={data.mode}>
         <section class="stage" aria-label="Cluster">
-          {recorded && <Caption />}
-          <div class="scene">
-            <KeyFinder />
-            <Conditions />
-            <Picture />
-          </div>
-          {recorded && <Narration />}
+          <Caption />
+          <Picture />
+          {data.mode === "live" && <Sliders />}
         </section>
-        {recorded && <Timeline />}
         <div class="side">
           <OpenPanel />
           {recorded ? <Transcript /> : <NodeList />}
+        </div>
+        {data.mode === "live" && (
+          <section class="actions" aria-label="Commands">
+            <Actions />
+          </section>
+        )}
+        <div class="dock">
+          {recorded && <Timeline />}
           {data.mode === "live" && (
             <section class="console" aria-label="Prompt">
-              <Actions />
+              <Notice />
               <Prompt />
             </section>
           )}
@@ -66,7 +72,7 @@ if (data.mode === "findings") {
 } else {
   if (chapters.length) openChapter(0);
   if (data.mode !== "saved") connect();
-  effect(() => void (document.title = run.value.recording.title || "kvsim"));
+  effect(() => void (document.title = heading.value || "kvsim"));
   addEventListener("keydown", onKey);
   render(<Page />, root);
 }

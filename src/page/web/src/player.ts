@@ -14,7 +14,7 @@ export const RATES = [0.25, 0.5, 1, 2, 4];
 export const pace = signal(new Pace(new Run({ title: "", virtual_us: 0, events: [] })));
 export const position = signal(0);
 export const rate = signal(1);
-/** A live page goes on playing at the end: it waits for new events. */
+/** A live page goes on playing at the end: it follows new events. */
 export const playing = signal(false);
 /** The speed of the live cluster's time. */
 export const speed = signal(0);
@@ -23,9 +23,12 @@ export const answers = signal(new Map<Entry, number>());
 
 export const run = computed(() => pace.value.run);
 export const index = computed(() => pace.value.indexAt(position.value));
-export const atStart = computed(() => position.value === 0);
 export const atEnd = computed(() => position.value >= pace.value.end);
+/** True while anything moves: the playback, or the live cluster's time. */
+export const moving = computed(() => speed.value > 0 || (playing.value && !atEnd.value));
+export const commands = computed(() => run.value.all("command"));
 export const cluster = computed(() => clusterAt(pace.value, index.value, !playing.value));
+export const heading = computed(() => cluster.value.chapter ?? run.value.recording.title);
 export const marks = computed(() => run.value.all("mark"));
 const questions = computed(() => (data.mode === "saved" ? run.value.all("question") : []));
 
@@ -44,8 +47,11 @@ export function receive(update: Update) {
   batch(() => {
     pace.value = next;
     speed.value = update.speed ?? 0;
-    if (data.mode === "watch" || !old.run.events.length || (renamed && !update.lesson)) toEnd();
-    else position.value = renamed ? 0 : next.translate(old, position.value);
+    if (renamed && update.lesson && (old.run.events.length || update.lesson === "question")) {
+      position.value = 0;
+      playing.value = true;
+    } else if (data.mode === "watch" || !old.run.events.length || renamed) toEnd();
+    else position.value = next.translate(old, position.value);
   });
 }
 
@@ -61,11 +67,6 @@ export const seekEvent = (event: Entry) => seek(pace.value.at[event.index]);
 export function toEnd() {
   seek(Infinity);
   playing.value = data.mode === "live";
-}
-
-export function togglePlay() {
-  if (atEnd.value && data.mode === "saved") seek(0);
-  playing.value = !playing.value;
 }
 
 export type Direction = 1 | -1;

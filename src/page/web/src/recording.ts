@@ -2,13 +2,13 @@
 
 /** The JSON in `<script id="data">`. */
 export type PageData =
-  /** A saved file. It has one recording for each chapter. */
-  | { mode: "saved"; recordings: Recording[] }
+  /** A saved file. It has one recording for each chapter, and the layers that they need. */
+  | { mode: "saved"; recordings: Recording[]; layers: Record<string, Layers[keyof Layers] | undefined> }
   /** `kvsim ui`: updates arrive from `updates`, and commands can be sent. */
   | { mode: "live"; lessons: string[] }
   /** `kvsim node` and `kvsim serve`: each update is the whole present state. Nothing can be sent. */
   | { mode: "watch" }
-  /** The saved answer of `kvsim compare` or its like. src/page/findings.rs writes it. */
+  /** The saved answer of `kvsim compare` or its like. src/page.rs writes it. */
   | ({ mode: "findings" } & FindingsPage);
 
 export interface FindingsPage {
@@ -53,6 +53,37 @@ export interface Update extends Recording {
   speed?: number;
   /** The thing that an open lesson waits for. It is the last event of that type. */
   lesson?: "question" | "exercise" | "end";
+  settings?: Settings;
+  /** The reason why the session cannot be replayed with another ring. */
+  only_previews?: string;
+  /** The result of the last input that was no command. */
+  notice?: string;
+  can_undo?: boolean;
+}
+
+/** The values of the sliders. `read` and `write` are numbers of replicas. */
+export interface Settings {
+  vnodes: number;
+  replicas: number;
+  read: number;
+  write: number;
+}
+
+/** The drawings of the ring, as elements of SVG. src/page/layers.rs makes them, and describes their names. */
+export interface Layers {
+  arcs: { svg: string; shares: [node: string, percent: string][] };
+  dots: { svg: string };
+  walk: { svg: string; hash: string; replicas: [node: string, hue: number][] };
+  moved: { panels: { title: string; subtitle: string; dial: string; flow: string; size: [number, number] }[] };
+}
+
+/** The ring as it would be with other settings. */
+export interface Preview {
+  settings: Settings;
+  arcs: Layers["arcs"];
+  dots: string;
+  walk: Layers["walk"] | null;
+  copies: [node: string, copies: number][];
 }
 
 /** `TIME.COORDINATOR.COUNTER`: three whole numbers, compared in this order. The time is in microseconds. */
@@ -61,8 +92,8 @@ export type Version = string;
 /** Keys and values are escaped as at the prompt (`\\`, `\n`, `\xff`). Long ones are cut, and end in `..`. */
 export type Text = string;
 
-/** A node and its number of virtual nodes. */
-export type Member = [name: string, vnodes: number];
+/** A node, its number of virtual nodes, and its hue from 1 to 8. In a larger cluster no node has a hue. */
+export type Member = [name: string, vnodes: number, hue: number | null];
 
 /** A record of a write-ahead log. Only "put" and "delete" have a key and a version; the text of a put is its value. */
 export type LogRecord = [sequence: number, kind: string, text: Text, key?: Text, version?: Version];
@@ -71,12 +102,20 @@ export type Event = { virtual_us: number } & (
   | { type: "command"; text: string }
   /** Lines for a fixed-width font. A command can have none or several. */
   | { type: "answer"; text: string; ok: boolean; plots?: PlotImage[] }
+  /** A chapter begins on the cluster of the one before. */
+  | { type: "chapter"; text: string }
   /** A paragraph of a chapter. A conclusion says what the chapter has shown. */
   | { type: "say"; text: string; conclusion: boolean }
   | { type: "question"; text: string; choices: string[]; correct: number; why: string }
   | { type: "exercise"; text: string; hint: string; solution: string[] }
   /** The ring in force. During a ring change, `next` is the ring to come. A node in neither is gone. */
-  | { type: "ring"; epoch: number; replicas: number; members: Member[]; next?: Member[]; stage?: string }
+  | { type: "ring"; id: string; epoch: number; replicas: number; members: Member[]; next?: Member[]; stage?: string }
+  /** The keys that are drawn have changed. */
+  | { type: "keys"; id: string }
+  /** A join or a removal is complete. */
+  | { type: "moved"; id: string }
+  /** A command asks for the place of a key, or for the ring. */
+  | { type: "focus"; key?: Text }
   /** The faults of the network that are on now. `faults` has all of them as commands. */
   | { type: "network"; partitions: { sides: string[][]; one_way: boolean }[]; faults: string[] }
   /** `state`: up, down, paused, joining, leaving, recovering, read-only, stopped or suspect. `faults`: "slow 10x". */

@@ -1,8 +1,25 @@
 // The connection to kvsim. A saved file has none.
-import { batch, signal } from "@preact/signals";
-import { data, receive, run, toEnd } from "./player";
-import type { Update } from "./recording";
-import { chosenKey, resetView, side } from "./view";
+import { batch, computed, effect, signal } from "@preact/signals";
+import { countWhile } from "./model/numbers";
+import {
+  atEnd,
+  cluster,
+  commands,
+  data,
+  index,
+  moving,
+  pace,
+  playing,
+  position,
+  rate,
+  receive,
+  run,
+  seek,
+  speed,
+  toEnd,
+} from "./player";
+import type { Preview, Update } from "./recording";
+import { chosenKey, closedMove, draft, preview, resetView, side } from "./view";
 
 export interface Completion {
   word: string;
@@ -13,28 +30,42 @@ export interface Completion {
 export const gone = signal(false);
 /** The reason why the server refused the last request. */
 export const refusal = signal("");
-export const lesson = signal<Update["lesson"]>();
+export const controls = signal<Pick<Update, "lesson" | "settings" | "only_previews" | "notice" | "can_undo">>({});
+export const lesson = computed(() => controls.value.lesson);
+/** The step that follows the next update, while kvsim is changing the past. */
+const afterUpdate = signal<() => void>();
 /** The lines that were sent from this page, by keyboard or by mouse. */
 export const history: string[] = [];
 
 export function connect() {
   const source = new EventSource(`/updates${location.search}`);
   let answered = false;
+  source.onopen = () => {
+    answered = true;
+    gone.value = false;
+  };
   source.onmessage = (message) => {
     const update: Update = JSON.parse(message.data);
-    answered = true;
+    const { lesson, settings, only_previews, notice, can_undo } = update;
     batch(() => {
       if (update.title !== run.value.recording.title) resetView();
-      gone.value = false;
-      lesson.value = update.lesson;
+      controls.value = { lesson, settings, only_previews, notice, can_undo };
       receive(update);
+      afterUpdate.value?.();
+      afterUpdate.value = undefined;
     });
   };
   source.onerror = () => {
-    // Real nodes end the connection after each update.
-    gone.value = data.mode === "live" || !answered;
+    // Real nodes end the connection after each update, and so does kvsim ui if many tabs are open.
+    gone.value = !answered;
     answered = false;
   };
+
+  // The cluster's time stops with the playback, and runs at its speed.
+  effect(() => {
+    const wanted = playing.value ? rate.value : 0;
+    if (speed.peek()) enqueue("/speed", wanted);
+  });
 }
 
 async function post(path: string, body?: string): Promise<string | undefined> {
@@ -48,26 +79,97 @@ async function post(path: string, body?: string): Promise<string | undefined> {
   }
 }
 
-/** Keeps commands in order: a browser may reorder requests that it sends at the same time. */
-let queue: Promise<unknown> = Promise.resolve();
-
-/** Runs a line. It acts on the present, so the page goes there first. */
-export function send(line: string) {
-  history.push(line);
-  chosenKey.value = "";
-  side.value = undefined;
-  toEnd();
-  queue = queue.then(() => post("/command", line));
+/** Sends a question, and returns the answer. */
+export async function ask<T>(path: string, body: string): Promise<T | undefined> {
+  return JSON.parse((await post(path, body)) || "null") ?? undefined;
 }
 
-export function setSpeed(speed: number) {
-  toEnd();
-  void post("/speed", String(speed));
+/** Keeps inputs in order: a browser may reorder requests that it sends at the same time. */
+let queue: Promise<unknown> = Promise.resolve();
+
+function enqueue(path: string, body?: string | number | object) {
+  queue = queue.then(() => post(path, typeof body === "string" ? body : JSON.stringify(body)));
+}
+
+/** The moment that the viewer has stopped at, unless it is the present. */
+export const past = computed(() => {
+  if (data.mode !== "live" || playing.value || afterUpdate.value) return undefined;
+  const moment = {
+    commands: countWhile(commands.value, (command) => command.index <= index.value),
+    virtual_us: Math.floor(pace.value.timeAt(position.value)),
+  };
+  const isPast = moment.commands < commands.value.length || moment.virtual_us < run.value.recording.virtual_us;
+  return isPast ? moment : undefined;
+});
+
+function prepare(line: string) {
+  history.push(line);
+  chosenKey.value = "";
+  side.value = draft.value = preview.value = closedMove.value = undefined;
+}
+
+/** Runs a line at the moment that the page shows. In the past, that drops everything after it. */
+export function send(line: string) {
+  if (!past.value || /^\s*help\b[^;]*$/i.test(line)) return sendInPresent(line);
+  prepare(line);
+  continueHere(line);
+}
+
+/** Runs a line that is meant for the lesson, and not for its cluster. */
+export function sendInPresent(line: string) {
+  prepare(line);
+  if (!afterUpdate.value) toEnd();
+  enqueue("/command", line);
+}
+
+export function continueHere(line?: string) {
+  enqueue("/continue", { ...past.value, line });
+  afterUpdate.value = line === undefined ? toEnd : () => (playing.value = true);
+}
+
+export function undo() {
+  enqueue("/undo");
+  afterUpdate.value = toEnd;
+}
+
+/** Runs the session again on a new cluster. */
+export function replay(vnodes: number, replicas: number, key = "") {
+  enqueue("/replay", { vnodes, replicas });
+  afterUpdate.value = () => {
+    // The next drag may have begun meanwhile.
+    if (draft.value?.vnodes === vnodes && draft.value.replicas === replicas) draft.value = preview.value = undefined;
+    closedMove.value = run.value.all("moved").at(-1)?.id;
+    toEnd();
+    // The replay lacks commands such as `where`.
+    if (cluster.value.key !== key) chosenKey.value = key;
+  };
+}
+
+let isPreviewing = false;
+
+/** Asks for pictures until one fits the sliders. Only one request is under way, so a fast drag skips values. */
+export async function updatePreview(key?: string) {
+  if (isPreviewing) return;
+  isPreviewing = true;
+  let asked: typeof draft.value;
+  while (draft.value && draft.value !== asked) {
+    asked = draft.value;
+    const answer = await ask<Preview>("/preview", JSON.stringify({ ...asked, key }));
+    if (draft.value) preview.value = answer;
+  }
+  isPreviewing = false;
+}
+
+/** Plays the recording. At its end a saved page begins again, and a live cluster's time runs on. */
+export function togglePlay() {
+  if (moving.value) playing.value = false;
+  else {
+    if (atEnd.value && data.mode === "saved") seek(0);
+    else if (atEnd.value) enqueue("/speed", rate.value);
+    playing.value = true;
+  }
 }
 
 export const interrupt = () => void post("/stop");
 
-export async function complete(text: string): Promise<Completion | undefined> {
-  const reply = await post("/complete", text);
-  return reply ? JSON.parse(reply) : undefined;
-}
+export const complete = (text: string) => ask<Completion>("/complete", text);

@@ -1,10 +1,8 @@
 // The viewer's choices: the chapter, the key in focus, the open panel and the colours.
 import { batch, computed, effect, signal } from "@preact/signals";
-import { tokensOf, walk } from "./model/ring";
 import type { Entry } from "./model/run";
-import { bytesOf } from "./model/text";
-import { MAX_KEY_BYTES, xxh3 } from "./model/xxh3";
-import { cluster, data, load, run, seekEvent } from "./player";
+import { data, load, run, seekEvent } from "./player";
+import type { Preview, Settings } from "./recording";
 
 /** A message diagram shows the key in focus, unless it is about one operation or the reason for a mark. */
 export type Panel = { node: string } | { op?: number; mark?: Entry<"mark"> };
@@ -17,6 +15,14 @@ export const openNode = computed(() => (panel.value && "node" in panel.value ? p
 export const chosenKey = signal("");
 /** The nodes on one side of a partition that is being made by mouse. */
 export const side = signal<string[]>();
+
+/** The node that the mouse points at. */
+export const pointed = signal<string>();
+/** The join or removal whose picture the viewer has closed. */
+export const closedMove = signal<string>();
+/** The slider that is being dragged, the values of all, and kvsim's picture of the ring with these. */
+export const draft = signal<Settings & { dragged: keyof Settings }>();
+export const preview = signal<Preview>();
 
 function media(query: string) {
   const list = matchMedia(query);
@@ -42,20 +48,8 @@ export function stable<T>(compute: () => T) {
   return computed<T>(() => JSON.parse(json.value)[0] ?? undefined);
 }
 
-const members = stable(() => cluster.value.ring?.members ?? []);
-export const tokens = computed(() => tokensOf(members.value));
-
-export const focus = stable(() => {
-  const key = chosenKey.value || cluster.value.key;
-  if (key === undefined || bytesOf(key).length > MAX_KEY_BYTES) return undefined;
-  // A long key is cut in the recording, so its recorded hash comes first.
-  const hash = run.value.keys.get(key)?.operations[0]?.start.token ?? xxh3(bytesOf(key)).toString(16).padStart(16, "0");
-  const found = walk(tokens.value, BigInt(`0x${hash}`), cluster.value.ring?.replicas ?? 0);
-  return { key, hash, replicas: found.map(({ node }) => node) };
-});
-
 export function resetView() {
-  panel.value = side.value = undefined;
+  panel.value = side.value = draft.value = preview.value = undefined;
   chosenKey.value = "";
 }
 

@@ -1,7 +1,7 @@
 // Runs the real program, and opens its pages in Chromium. KVSIM and CHROMIUM name the two programs.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -39,6 +39,19 @@ export function save(...args) {
   return pathToFileURL(file).href;
 }
 
+/** Returns the text of a saved picture. */
+export function saveSvg(...args) {
+  const file = join(cwd, `${files++}.svg`);
+  kvsim(...args, "--save", file);
+  return readFileSync(file, "utf8");
+}
+
+/** Returns the path of a new file. */
+export function write(name, text) {
+  writeFileSync(join(cwd, name), text);
+  return join(cwd, name);
+}
+
 /** Starts a server that ends with the test. Returns it and the first address that it prints. */
 export async function serve(t, ...args) {
   const server = spawn(KVSIM, args, { cwd, stdio: ["ignore", "pipe", "ignore"] });
@@ -53,8 +66,9 @@ export async function serve(t, ...args) {
 /** Defines a test with a page. An error on the console, a dialog or a request to elsewhere makes it fail. */
 export function pageTest(name, body) {
   test(name, { timeout: 180_000 }, async (t) => {
-    const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
-    t.after(() => page.close());
+    const context = await browser.newContext({ viewport: { width: 1440, height: 900 } });
+    const page = await context.newPage();
+    t.after(() => context.close());
     const problems = [];
     // Chromium itself logs an error when a test stops its server.
     page.on(
@@ -80,6 +94,32 @@ export function pageTest(name, body) {
 
 export const button = (page, name) => page.getByRole("button", { name, exact: true }).first();
 export const node = (page, name) => page.locator(`.node[title^="${name},"]`);
+
+export const timeLine = (page) => page.getByLabel("Position");
+
+export async function openAtEnd(page, url) {
+  await page.goto(url);
+  await page.keyboard.press("End");
+}
+
+/** Starts `kvsim ui`, and returns its process. */
+export async function openUi(page, t, ...args) {
+  const { server, url } = await serve(t, "ui", "--no-open", ...args);
+  await page.goto(url);
+  await node(page, "node1").waitFor();
+  await page.getByLabel("Speed").selectOption("4");
+  return server;
+}
+
+export async function type(page, line) {
+  await page.fill("#prompt", line);
+  await page.keyboard.press("Enter");
+}
+
+/** Waits until an element shows a text, and skips the playback up to there. */
+export async function skipTo(page, selector, hasText) {
+  while (!(await page.locator(selector, { hasText }).count())) await timeLine(page).press("End");
+}
 
 /** Waits until an element shows a text. */
 export const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();

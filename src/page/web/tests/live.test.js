@@ -1,20 +1,22 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
-import { assertAccessible, button, eventsOf, node, pageTest, save, serve, shows } from "./browser.js";
+import {
+  assertAccessible,
+  button,
+  eventsOf,
+  node,
+  openUi,
+  pageTest,
+  save,
+  serve,
+  shows,
+  skipTo,
+  timeLine,
+  type,
+} from "./browser.js";
 
-async function openUi(page, t) {
-  const { server, url } = await serve(t, "ui", "--no-open");
-  await page.goto(url);
-  await node(page, "node1").waitFor();
-  await page.getByLabel("Playback speed").selectOption("4");
-  return server;
-}
-
-async function type(page, line) {
-  await page.fill("#prompt", line);
-  await page.keyboard.press("Enter");
-}
+const commands = (page) => page.locator(".command code").allTextContents();
 
 /** Clicks the button of a command, and waits until the command is among those of the session. */
 async function click(page, line) {
@@ -31,7 +33,7 @@ pageTest("a click kills a node and shows its command, and back undoes it", async
   await assertAccessible(page);
   await click(page, "restart node2");
   await shows(page, ".answer", "node2 is up");
-  await button(page, "back").click();
+  await type(page, "back");
   await shows(page, ".node.down", "node2");
 });
 
@@ -43,11 +45,11 @@ pageTest("partition, latency, heal and addnode work by mouse", async (page, t) =
   await click(page, "partition node1,node3 | node2");
   await button(page, "latency…").click();
   await click(page, "latency 50ms");
-  for (const fault of ["partition", "latency"]) await shows(page, ".conditions", fault);
+  for (const fault of ["partition", "latency"]) await shows(page, ".faults", fault);
   await click(page, "heal");
-  await page.locator(".conditions .fault").first().waitFor({ state: "detached" });
+  await page.locator(".faults").first().waitFor({ state: "detached" });
   await click(page, "addnode node4");
-  await shows(page, ".conditions", "4 nodes");
+  await shows(page, ".caption", "4 nodes share the ring");
 });
 
 pageTest("the prompt completes, remembers and shows errors", async (page, t) => {
@@ -72,30 +74,64 @@ pageTest("a pasted session runs its commands, and Stop ends a long one", async (
   await shows(page, ".node.down", "node2");
   while (!(await page.locator(".answer.error").count())) {
     await button(page, "Stop").click();
-    await page.getByRole("slider").press("End");
+    await timeLine(page).press("End");
   }
   assert.match(await page.textContent(".answer.error"), /advance stopped/);
 });
 
-pageTest("time runs, a viewer of the past stays there, and the page notices the end of kvsim", async (page, t) => {
+pageTest("one button runs and stops time, and the page notices the end of kvsim", async (page, t) => {
   const server = await openUi(page, t);
-  await type(page, "put apple red");
-  await page.getByLabel("Speed of the cluster's time").selectOption("10");
-  await shows(page, ".caption", "advance");
-  await page.locator(".command .time").first().click();
-  const advance = await page.locator(".command").last().textContent();
-  await page.locator(".command").last().filter({ hasNotText: advance }).waitFor();
-  assert.equal(await page.textContent(".caption code"), "put apple red");
-  await button(page, "Skip to now").click();
-  await shows(page, ".caption", "advance");
+  assert.equal(await page.locator("select").count(), 1);
+  await button(page, "Let time run").click();
+  await shows(page, ".caption", /advance [1-9]\d*(\.\d+)?s|advance \d{4,}ms/);
+  await button(page, "Pause").click();
+  await page.locator(".icon.play").waitFor();
+  await timeLine(page).press("End");
+  await type(page, "clock; clock");
+  await skipTo(page, ".answer", "event hash");
+  await button(page, "Let time run").waitFor();
+  assert.deepEqual((await commands(page)).slice(-2), ["clock", "clock"]);
   server.kill();
   await shows(page, "[role=alert]", "kvsim does not answer");
 });
 
-/** Waits until an element shows a text, and skips the playback up to there. */
-async function skipTo(page, selector, hasText) {
-  while (!(await page.locator(selector, { hasText }).count())) await page.getByRole("slider").press("End");
-}
+pageTest("a command in the past drops the future, and Undo brings it back", async (page, t) => {
+  await openUi(page, t);
+  await type(page, "put apple red; kill node1; put apple green");
+  await skipTo(page, ".answer", "green");
+  const origin = await page.textContent(".origin");
+  assert.ok(await button(page, "Continue from here").isDisabled());
+
+  await page.locator(".command .time").nth(1).click();
+  await type(page, "get apple");
+  await skipTo(page, ".caption", "The read returns red");
+  assert.deepEqual(await commands(page), ["put apple red", "kill node1", "get apple"]);
+  await shows(page, ".notice", "dropped 1 later command");
+  await button(page, "Undo").click();
+  await shows(page, ".origin", origin);
+  assert.deepEqual(await commands(page), ["put apple red", "kill node1", "put apple green"]);
+
+  await timeLine(page).press("Home");
+  await button(page, "Continue from here").click();
+  await shows(page, ".notice", "dropped 3 later commands");
+  assert.equal(await page.locator(".command, .node.down").count(), 0);
+});
+
+pageTest("seven tabs all work", async (page, t) => {
+  await openUi(page, t);
+  const tabs = [page];
+  while (tabs.length < 7) {
+    tabs.push(await page.context().newPage());
+    await tabs.at(-1).goto(page.url());
+    await node(tabs.at(-1), "node1").waitFor();
+  }
+  await type(tabs[6], "kill node2");
+  for (const tab of tabs) {
+    await tab.bringToFront();
+    await shows(tab, ".node.down", "node2");
+    assert.equal(await tab.locator("[role=alert]").count(), 0);
+  }
+});
 
 pageTest("every lesson judges its questions and its exercises", async (page, t) => {
   await openUi(page, t);
@@ -105,14 +141,17 @@ pageTest("every lesson judges its questions and its exercises", async (page, t) 
     await button(page, "Lessons").click();
     await button(page, `lesson ${i + 1} ${title}`).click();
     await shows(page, "h1", title);
-    for (const event of eventsOf(save("lesson", `${i + 1}`))) {
+    const events = eventsOf(save("lesson", `${i + 1}`));
+    await timeLine(page).press("Home");
+    assert.equal(await page.textContent(".transcript .current"), events.find(({ type }) => type === "say").text);
+    for (const event of events) {
       if (event.type === "question") {
         await skipTo(page, ".question", event.text);
         await page.locator(".question .choice:enabled").nth(event.correct).click();
         await skipTo(page, ".conclusion", /^Right/);
       } else if (event.type === "exercise") {
         await button(page, "hint").click();
-        await skipTo(page, ".transcript", event.hint);
+        await skipTo(page, ".transcript", event.hint.replaceAll("`", ""));
         for (const line of event.solution) await type(page, line);
         await skipTo(page, ".conclusion", /^Solved/);
       }
@@ -133,6 +172,7 @@ for (const line of ["node PORT --ephemeral", "serve --redis 127.0.0.1:0 --http 1
     const { server, url } = await serve(t, ...line.replace("PORT", await freePort()).split(" "));
     await page.goto(url);
     await page.fill("#key", "apple");
+    await shows(page, ".caption", "apple belongs on");
     await page.locator(".node.replica").first().click();
     await shows(page, ".details", "virtual nodes");
     await page.waitForResponse(/updates/);
@@ -147,6 +187,6 @@ pageTest("an empty session offers scenarios", async (page, t) => {
   await openUi(page, t);
   await assertAccessible(page);
   await page.getByText("A partition loses a write").click();
-  await shows(page, ".transcript .problem", "left is hidden by right");
+  await shows(page, ".caption h2", "left is hidden by right");
   assert.equal(await page.locator(".scenarios").count(), 0);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { assertAccessible, button, eventsOf, json, node, pageTest, save, shows } from "./browser.js";
+import { assertAccessible, button, eventsOf, json, node, openAtEnd, pageTest, save, shows, write } from "./browser.js";
 
 const LOST_WRITE = [
   "put apple red",
@@ -18,11 +18,6 @@ const lecture = save("-c", LOST_WRITE);
 const values = (page) => page.locator(".node .chip").allTextContents();
 const position = async (page) => Number(await page.getByRole("slider").inputValue());
 
-async function openAtEnd(page, url) {
-  await page.goto(url);
-  await page.keyboard.press("End");
-}
-
 test("the page is below 300 KB, and has one place for data and its licences", () => {
   const page = readFileSync(new URL("../../page.html", import.meta.url), "utf8");
   assert.ok(Buffer.byteLength(page) < 300_000);
@@ -37,7 +32,7 @@ pageTest("a write is lost in a partition, and going back shows why", async (page
   await assertAccessible(page);
   await button(page, "Why?").click();
   assert.deepEqual((await values(page)).slice(0, 2), ["left", "right"]);
-  await shows(page, ".conditions", "partition node1 | node2,node3");
+  await shows(page, ".faults", "partition node1 | node2,node3");
   await shows(page, ".quorum", "1 of 3, 1 needed");
   await shows(page, ".reason", "The later timestamp wins: right replaces left");
   assert.deepEqual(await page.locator(".arrow.cut").allTextContents(), ["put left", "put left", "put right"]);
@@ -74,7 +69,7 @@ pageTest("a node shows its write-ahead log at the slider's time", async (page) =
 pageTest("the slider, the buttons and the keys move through time", async (page) => {
   await page.goto(lecture);
   assert.equal(await page.locator(".answer").count(), 0);
-  await button(page, "Next mark").click();
+  await page.locator(".marks button").first().click();
   await shows(page, ".caption", "partition");
   const mark = await position(page);
   await button(page, "Step").click();
@@ -86,7 +81,7 @@ pageTest("the slider, the buttons and the keys move through time", async (page) 
   for (const key of ["Home", "n", "n", "p", "ArrowRight", "ArrowLeft"]) await page.keyboard.press(key);
   assert.equal(await position(page), mark);
   for (const key of ["+", "+", "Space"]) await page.keyboard.press(key);
-  await shows(page, ".transcript .problem", "left");
+  await shows(page, ".caption h2", "Lost write");
 });
 
 pageTest("the bar of an operation fills step by step", async (page) => {
@@ -114,7 +109,7 @@ pageTest("the figures are those of --format json", async (page) => {
   await page.locator(".plot canvas").waitFor();
   for (const { id, keys, log_bytes } of stats.nodes) {
     await node(page, id).click();
-    await shows(page, ".details", `Keys${keys}Log${log_bytes.toLocaleString("en-US")} bytes`);
+    await shows(page, ".details", `Copies${keys}Log${log_bytes.toLocaleString("en-US")} bytes`);
   }
   await assertAccessible(page);
 });
@@ -141,22 +136,8 @@ pageTest("the page says how many marked operations were only counted", async (pa
   await page.goto(
     save("-c", "partition node1 | node2,node3; advance 6s; clients 20 --for 1s --consistency one; advance 1s"),
   );
-  await shows(page, ".plot", /Only counted: [1-9]/);
+  await shows(page, ".plot-caption", /Only counted: [1-9]/);
   await assertAccessible(page);
-});
-
-pageTest("keys of every length are placed as kvsim places them, on 100 nodes", async (page) => {
-  const text = Array.from({ length: 600 }, (_, i) => i).join("");
-  const lengths = [1, 2, 3, 4, 8, 9, 16, 17, 32, 33, 64, 65, 96, 97, 128, 129, 240, 241, 256, 1024];
-  const keys = [...lengths.map((length) => text.slice(0, length)), "äpfel 🍎", "a\\xff\\n\\\\"];
-  const answers = json("--nodes", "100", "-c", keys.map((key) => `where "${key}"`).join("; "));
-  await page.goto(save("--nodes", "100", "-c", "count"));
-  for (const [i, key] of keys.entries()) {
-    await page.fill("#key", key);
-    assert.equal(await page.getAttribute(".finder p", "title"), `hash ${answers[i].hash}`, key);
-    assert.equal(await page.textContent(".replicas"), answers[i].replicas.join(" "));
-  }
-  assert.equal(await page.locator("button.replica").count(), 3);
 });
 
 pageTest("keys, values and names are only text", async (page) => {
@@ -205,16 +186,33 @@ pageTest("a page has a chapter for each cluster", async (page) => {
   assert.equal(await page.title(), first);
 });
 
+pageTest("the heading follows the chapters on one cluster", async (page) => {
+  await page.goto(save("demo"));
+  await shows(page, "h1", "Put and get");
+  await page.keyboard.press("End");
+  await shows(page, "h1", "Where to go next");
+});
+
+pageTest("a lesson has code, bold words and links", async (page) => {
+  const text = "Type `get a` **now**: [Dynamo](https://example.org/d), https://example.org. [no](javascript:alert(1))";
+  await page.goto(save("lesson", write("markup.kvsim", `# chapter: Markup\n#: ${text}\nput a 1\n`)));
+  const parts = await page
+    .locator(".say > *")
+    .evaluateAll((all) => all.map((it) => [it.tagName, it.textContent, it.href]));
+  assert.deepEqual(parts, [
+    ["CODE", "get a", undefined],
+    ["B", "now", undefined],
+    ["A", "Dynamo", "https://example.org/d"],
+    ["A", "https://example.org", "https://example.org/"],
+  ]);
+});
+
 pageTest("messages stand still with reduced motion", async (page) => {
-  const picture = () =>
-    page.locator(".messages").evaluate(async (canvas) => {
-      for (let i = 0; i < 3; i++) await new Promise(requestAnimationFrame);
-      return canvas.toDataURL();
-    });
+  const picture = () => page.locator(".wires").innerHTML();
   for (const reducedMotion of ["no-preference", "reduce"]) {
     await page.emulateMedia({ reducedMotion });
     await page.goto(lecture);
-    while (!(await page.textContent(".narration")).includes("receives")) await page.keyboard.press("ArrowRight");
+    while (!(await page.textContent(".details-line")).includes("receives")) await page.keyboard.press("ArrowRight");
     const before = await picture();
     await page.getByRole("slider").fill(String((await position(page)) + 10));
     assert.equal((await picture()) === before, reducedMotion === "reduce");

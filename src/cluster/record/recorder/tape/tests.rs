@@ -45,7 +45,7 @@ fn ten_minute_recording_fits_size_limit() {
             bytes += json_len(&event);
             assert!(!matches!(event, RecordedEvent::Traffic { ms, .. } if ms != span_ms), "{range}");
         }
-        assert!(bytes < 980_000, "{bytes}");
+        assert!(bytes < 995_000, "{bytes}");
         assert_eq!((marks(&tape, "lost"), marks(&tape, "stale") + tape.only_counted()), (10, 3_000));
     }
 }

@@ -5,6 +5,8 @@ import { byName } from "./text";
 
 export interface Node {
   name: string;
+  vnodes: number;
+  hue?: number;
   state: string;
   faults: string[];
   leader?: boolean;
@@ -18,6 +20,7 @@ export interface Cluster {
   nodes: Node[];
   ring?: Entry<"ring">;
   network?: Entry<"network">;
+  chapter?: string;
   command?: Entry<"command">;
   /** The start of the command's latest featured operation. */
   start?: Entry<"start">;
@@ -27,6 +30,12 @@ export interface Cluster {
   problem?: Entry<"mark">;
   /** The key that the session dealt with last. */
   key?: Text;
+  /** True if the command has asked for the place of that key. */
+  asked?: boolean;
+  /** The last join or removal, until a request or a fault takes its place in the picture. */
+  moved?: Entry<"moved">;
+  /** The ids of the samples of keys so far. */
+  samples: string[];
 }
 
 /** A run, with the events that are played slowly. */
@@ -40,10 +49,11 @@ export const isProblem = (mark: Entry<"mark">) => ["stale", "lost", "failed"].in
 
 /** A mark that is not featured counts only if playback is `paused` on it. It would flash by otherwise. */
 export function clusterAt({ run, featured }: Playback, index: number, paused: boolean): Cluster {
-  const cluster: Cluster = { nodes: [] };
+  const cluster: Cluster = { nodes: [], samples: [] };
   const nodes = new Map<string, Node>();
+  let keyBeforeCommand: Text | undefined;
   const node = (name: string) => {
-    if (!nodes.has(name)) nodes.set(name, { name, state: "up", faults: [], hints: new Map() });
+    if (!nodes.has(name)) nodes.set(name, { name, vnodes: 0, state: "up", faults: [], hints: new Map() });
     return nodes.get(name)!;
   };
   for (const event of run.events.slice(0, index + 1)) {
@@ -51,6 +61,19 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
     switch (event.type) {
       case "ring":
         cluster.ring = event;
+        break;
+      case "chapter":
+        cluster.chapter = event.text;
+        break;
+      case "command":
+        keyBeforeCommand = cluster.key;
+        break;
+      case "keys":
+        cluster.samples.push(event.id);
+        break;
+      case "start":
+        // A command with many requests is no longer about its first ones.
+        if (!event.sample && !featured.has(event)) Object.assign(cluster, { start: undefined, key: keyBeforeCommand });
         break;
       case "network":
         cluster.network = event;
@@ -73,8 +96,11 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
       }
     }
   }
-  const members = new Map([...(cluster.ring?.members ?? []), ...(cluster.ring?.next ?? [])]);
-  cluster.nodes = [...members.keys()].sort(byName).map(node);
+  for (const [name, vnodes, hue] of [...(cluster.ring?.members ?? []), ...(cluster.ring?.next ?? [])]) {
+    if (!node(name).vnodes) cluster.nodes.push(node(name));
+    Object.assign(node(name), { vnodes, hue: hue ?? undefined });
+  }
+  cluster.nodes.sort((a, b) => byName(a.name, b.name));
   // A real node tells only its own beliefs. They then decide for the other nodes too.
   const known = cluster.nodes.find(({ beliefs }) => beliefs)?.beliefs;
   for (const node of cluster.nodes) node.leader = !isDown(node) && (node.beliefs ?? known)?.leader === node.name;
@@ -84,11 +110,18 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
 /** Updates the parts that say what the session is about. */
 function follow(run: Run, cluster: Cluster, event: Entry) {
   if (event.type !== "answer") cluster.latest = event;
+  if (event.type === "moved") cluster.moved = event;
+  else if (event.type === "mark" ? event.kind !== "election" : ["start", "focus"].includes(event.type))
+    cluster.moved = undefined;
+
   if (event.type === "command") {
     cluster.command = event;
     cluster.start = undefined;
-    cluster.key = /^where ([^\s"'\\]+)$/.exec(event.text)?.[1] ?? cluster.key;
+    cluster.asked = false;
     if (cluster.problem?.kind !== "lost") cluster.problem = undefined;
+  } else if (event.type === "focus") {
+    cluster.key = event.key ?? cluster.key;
+    cluster.asked = event.key !== undefined;
   } else if (event.type === "start") {
     cluster.start = event;
     cluster.key = event.key;

@@ -32,13 +32,10 @@ export function outcome({ start, end }: Operation): string {
 
 export function describe(run: Run, event: Entry): string {
   switch (event.type) {
-    case "say":
     case "mark":
-    case "question":
-    case "exercise":
       return event.text;
     case "start":
-      return `${event.node} coordinates ${operationName(event)}.`;
+      return `The client asks ${event.node}, which coordinates the request.`;
     case "end": {
       const operation = run.operations.get(event.op)!;
       return `${operationName(operation.start)}: ${outcome(operation)}${event.error ? ` (${event.error})` : ""}`;

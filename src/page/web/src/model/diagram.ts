@@ -64,7 +64,7 @@ export function diagramOf(run: Run, key: Text, operations: Operation[], context:
   };
   const rows = run.events.filter(isRow);
   const nodesOf = (event: Entry) => {
-    const send = "id" in event && run.messages.get(event.id)!.send;
+    const send = (event.type === "send" || event.type === "arrive") && run.messages.get(event.id)!.send;
     return send
       ? [send.from, send.to]
       : event.type === "start"

@@ -6,6 +6,9 @@ import type { Entry, Run } from "./run";
 
 /** The least time that a featured message travels, in seconds of playback. */
 export const TRAVEL = 1.1;
+/** The time in which the keys of a join or a removal travel, and that in which an arrow of the client grows. */
+export const MOVE = 4;
+export const CLIENT_ARROW = 0.6;
 /** Keeps events of the same instant apart. */
 const TICK = 1e-5;
 
@@ -30,8 +33,8 @@ export class Pace {
       position += idle(event.virtual_us);
       time = Math.max(time, event.virtual_us);
       if (event.type === "command") commandTime = time;
-      // The events that describe the cluster at its start all have position 0.
-      if (position > 0 || this.featured.has(event)) position += TICK;
+      // The events that describe the cluster at its start all have position 0, and so has a first sentence.
+      if (position > 0 || (this.featured.has(event) && event.type !== "say")) position += TICK;
       if (event.type === "arrive" && this.featured.has(event)) {
         const sent = this.at[run.messages.get(event.id)!.send.index];
         if (position < sent + TRAVEL / 2) this.stops.push(sent + TRAVEL / 2);
@@ -40,6 +43,7 @@ export class Pace {
       this.at.push(position);
       const pause = this.featured.has(event) ? pauseAfter(event) : 0;
       if (pause) this.stops.push(position);
+      if (event.type === "moved") this.stops.push(position + MOVE / 2, position + MOVE);
       position += pause;
     }
     this.end = position + idle(run.recording.virtual_us);
@@ -85,8 +89,10 @@ const PAUSES: Partial<Record<Entry["type"], number>> = {
   answer: 0.7,
   question: 0.5,
   exercise: 2,
-  start: 0.3,
-  end: 0.6,
+  start: CLIENT_ARROW + 0.1,
+  end: CLIENT_ARROW + 0.4,
+  moved: MOVE + 2,
+  focus: 1.5,
   arrive: 0.1,
   store: 0.6,
   hint: 0.6,
@@ -106,7 +112,8 @@ function quota() {
 
 /** Chooses the text of the session and, for each command, its first marks and operations with their effects. */
 function chooseFeatured(run: Run): Set<Entry> {
-  const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise"));
+  const featured = new Set<Entry>(run.all("command", "answer", "say", "question", "exercise", "focus", "moved"));
+  // src/page/layers.rs saves the walks of as many requests and marks.
   let allow = quota();
   for (const event of run.all("command", "start", "mark")) {
     if (event.type === "command") allow = quota();
@@ -128,7 +135,7 @@ function chooseFeatured(run: Run): Set<Entry> {
       const kind = event.type === "send" ? [event.op, event.from, event.to, event.what].join() : `end ${event.op}`;
       return has(run.operations.get(event.op!)?.start) && allow(kind, 1);
     }
-    return event.type !== "mark" && "key" in event && event.key === key && allow("key", 8);
+    return !["mark", "focus"].includes(event.type) && "key" in event && event.key === key && allow("key", 8);
   };
   for (const event of run.events) {
     if (event.type === "command") allow = quota();

@@ -15,10 +15,10 @@ export interface Operation {
   messages: Message[];
 }
 
-/** A version of a key as it is shown. The versions of a key take the colours in turn. */
+/** A version of a key as it is shown. The versions of a key take the tones in turn. */
 export interface Value {
   text: string;
-  colour: string;
+  tone: string;
 }
 
 interface KeyHistory {
@@ -27,10 +27,8 @@ interface KeyHistory {
   values: Map<Version, Value>;
 }
 
-/** Neighbours stay apart for colour-blind viewers, also the first from "red". */
-const VALUE_COLOURS = ["blue", "orange", "green", "yellow", "pink"];
-/** A value that names a colour gets it: the word "red" on green would confuse. */
-const NAMED_COLOURS = [...VALUE_COLOURS, "red"];
+/** A hue stands for a node, so values have none. */
+const TONES = ["hollow", "solid", "shaded"];
 
 export class Run {
   readonly events: Entry[];
@@ -103,9 +101,10 @@ export class Run {
   private addValue(key: Text, version?: Version, text?: Text) {
     const { values } = this.history(key);
     if (version === undefined || values.has(version)) return;
-    const previous = VALUE_COLOURS.indexOf([...values.values()].at(-1)?.colour ?? "");
-    const colour = NAMED_COLOURS.find((name) => name === text) ?? VALUE_COLOURS[(previous + 1) % VALUE_COLOURS.length];
-    values.set(version, text === undefined ? { text: "tombstone", colour: "grey" } : { text: text || '""', colour });
+    values.set(version, {
+      text: text === undefined ? "tombstone" : text || '""',
+      tone: TONES[values.size % TONES.length],
+    });
   }
 }
 

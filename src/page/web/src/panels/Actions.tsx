@@ -2,9 +2,10 @@
 import { useSignal } from "@preact/signals";
 import { quoted } from "../model/text";
 import { cluster, run } from "../player";
-import { gone, lesson, send } from "../server";
-import { focus, side, stable } from "../view";
-import { CommandButton } from "./parts";
+import { gone, lesson, send, sendInPresent } from "../server";
+import { focus } from "../scene";
+import { side, stable } from "../view";
+import { CommandButton, Prose } from "./parts";
 
 const LESSON_COMMANDS = {
   question: ["next", "again", "leave"],
@@ -51,26 +52,27 @@ function unusedName(): string {
 
 export function Actions() {
   const latency = useSignal(false);
-  const key = focus.value?.key ?? "apple";
+  // The text of a long key is cut.
+  const key = focus.value && !focus.value.key.endsWith("..") ? focus.value.key : "apple";
   const nextValue = `v${(run.value.keys.get(key)?.values.size ?? 0) + 1}`;
   const buttons = (lines: string[]) => lines.map((line) => <CommandButton line={line} />);
   return (
     <>
-      {lesson.value === "exercise" && <p>{run.value.all("exercise").at(-1)?.text}</p>}
+      {lesson.value === "exercise" && (
+        <p class="task">
+          <Prose text={run.value.all("exercise").at(-1)?.text ?? ""} />
+        </p>
+      )}
       {lesson.value && (
         <div class="buttons">
           <b>Lesson</b>
-          {buttons(LESSON_COMMANDS[lesson.value])}
+          {LESSON_COMMANDS[lesson.value].map((line) => (
+            <CommandButton line={line} run={sendInPresent} />
+          ))}
         </div>
       )}
       <div class="buttons">
-        {buttons([
-          `put ${quoted(key)} ${nextValue}`,
-          `get ${quoted(key)}`,
-          "advance 1s",
-          `addnode ${unusedName()}`,
-          "back",
-        ])}
+        {buttons([`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`])}
         <button class="send" aria-expanded={!!side.value} onClick={() => (side.value = side.value ? undefined : [])}>
           partition…
         </button>

@@ -1,17 +1,18 @@
-// The large lines above and below the picture.
+// The lines above the picture: its title, the command, the latest event, and the quorum of a request.
 import { describe, operationName, outcome } from "../model/describe";
 import { acknowledgements, type Operation } from "../model/run";
-import { atEnd, atStart, cluster, data, index, playing, run, togglePlay } from "../player";
-import { chapter, chapters, openChapter, panel, side } from "../view";
-import { classes, MarkSymbol, WhyButton } from "./parts";
-
-/** A longer text gets smaller letters and all the room below the picture. */
-const MAX_SENTENCE = 110;
+import { cluster, data, index, playing, run } from "../player";
+import { focus, movement, titleMark } from "../scene";
+import { chosenKey, closedMove, draft, panel } from "../view";
+import { classes, Prose, WhyButton, words } from "./parts";
+import { DraftCommand } from "./Sliders";
+import { title } from "./title";
 
 /** Returns the featured operation. While playback is paused, a sample of the clients' operations can take its place. */
 function shownOperation(): Operation | undefined {
   const event = run.value.events[index.value];
   const { start, command } = cluster.value;
+  if (draft.value || movement.value) return undefined;
   if (playing.value) return start && run.value.operations.get(start.op);
   if (event && "op" in event && event.type !== "send") return run.value.operations.get(event.op);
   const latest =
@@ -20,13 +21,72 @@ function shownOperation(): Operation | undefined {
 }
 
 export function Caption() {
-  const { command } = cluster.value;
+  const { problem, latest } = cluster.value;
   const operation = shownOperation();
   return (
-    <div class="caption">
-      <code>{command?.text.split(/( --.*)/).map((part, i) => (i ? <small>{part}</small> : part))}</code>
-      {operation && <Quorum operation={operation} />}
-    </div>
+    <>
+      {/* Only a narrow window shows it here. Its transcript is below the picture. */}
+      {latest && ["say", "question", "exercise"].includes(latest.type) && "text" in latest && (
+        <p class="narration" aria-hidden="true">
+          <Prose text={latest.text} />
+        </p>
+      )}
+      <div class="caption">
+        <div aria-live={playing.value ? "off" : "polite"}>
+          <h2 class={classes({ wrong: titleMark.value })} title={focus.value && `hash ${focus.value.hash}`}>
+            {title()} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
+          </h2>
+          <p class="details-line">{draft.value ? <DraftCommand /> : <Details />}</p>
+        </div>
+        {operation && <Quorum operation={operation} />}
+      </div>
+    </>
+  );
+}
+
+function Details() {
+  const { command, latest } = cluster.value;
+  if (movement.value) {
+    const close = () => (closedMove.value = movement.value!.event.id);
+    return (
+      <>
+        {movement.value.panels[0].subtitle}{" "}
+        <button class="link" onClick={close}>
+          Show the ring
+        </button>
+      </>
+    );
+  }
+  if (chosenKey.value && !(panel.value && "mark" in panel.value)) return <KeyDetails />;
+  // The title and the transcript have said what went wrong.
+  const isNews = latest && latest.type !== "end" && latest !== cluster.value.problem;
+  return (
+    <>
+      {command && <code>{words(command.text)}</code>} <span>{isNews && describe(run.value, latest)}</span>
+      {!latest && data.mode === "live" && "Type a command, click a node, or choose a lesson."}
+    </>
+  );
+}
+
+function KeyDetails() {
+  if (!focus.value)
+    return (
+      <>
+        {data.mode === "saved"
+          ? "A saved page has only keys that its commands name. kvsim ui finds any key."
+          : "A key has 1 to 1,024 bytes."}
+      </>
+    );
+  const operations = run.value.keys.get(focus.value.key)?.operations ?? [];
+  return (
+    <>
+      Hash the key, and walk clockwise until you have met enough different nodes.{" "}
+      {operations.length > 0 && (
+        <button class="link" onClick={() => (panel.value = {})}>
+          {operations.some(({ start }) => start.sample) ? "Its messages (a sample)" : "Its messages"}
+        </button>
+      )}
+    </>
   );
 }
 
@@ -53,46 +113,5 @@ function Quorum({ operation }: { operation: Operation }) {
         ))}
       </span>
     </button>
-  );
-}
-
-function sentence(): string {
-  const { latest } = cluster.value;
-  if (side.value) return "Click the nodes of one side of the partition.";
-  if (latest) return describe(run.value, latest);
-  return data.mode === "live" ? "Type a command, click a node, or choose a lesson." : "";
-}
-
-export function Narration() {
-  const { latest, problem } = cluster.value;
-  const text = problem && (latest === problem || latest?.type === "end") && !side.value ? "" : sentence();
-  const next = atEnd.value && chapters[chapter.value + 1];
-  const playNext = () => {
-    openChapter(chapter.value + 1);
-    togglePlay();
-  };
-  return (
-    <div class="narration">
-      <div aria-live={playing.value ? "off" : "polite"}>
-        {text && <p class={classes({ sentence: true, long: text.length > MAX_SENTENCE || problem })}>{text}</p>}
-        {problem && text.length <= MAX_SENTENCE && (
-          <p class={`problem ${problem.kind}`}>
-            <MarkSymbol kind={problem.kind} />
-            <span>{problem.text}</span>
-            <WhyButton mark={problem} />
-          </p>
-        )}
-      </div>
-      {data.mode === "saved" && atStart.value && (
-        <button class="primary" onClick={togglePlay}>
-          Play the recording
-        </button>
-      )}
-      {next && (
-        <button class="primary" onClick={playNext}>
-          Next chapter
-        </button>
-      )}
-    </div>
   );
 }

@@ -4,9 +4,9 @@ import { describe, MARKS, messageName, operationName, outcome } from "../model/d
 import { diagramOf, operationsBehind, operationsNear } from "../model/diagram";
 import type { Entry } from "../model/run";
 import { counted, seconds, timestamp } from "../model/text";
-import { index, run, seekEvent, togglePlay } from "../player";
-import { focus } from "../view";
-import { Chip, classes, MarkSymbol, Panel, useFollow } from "./parts";
+import { index, playing, run, seekEvent } from "../player";
+import { focus, hueOf } from "../scene";
+import { Badge, Chip, classes, MarkSymbol, Panel, useFollow } from "./parts";
 
 export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
   const single = op === undefined ? undefined : run.value.operations.get(op);
@@ -21,7 +21,7 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
   const list = useFollow([current?.index, op, mark]);
   const replay = () => {
     seekEvent(rows[0]);
-    togglePlay();
+    playing.value = true;
   };
   return (
     <Panel
@@ -40,7 +40,9 @@ export function Diagram({ op, mark }: { op?: number; mark?: Entry<"mark"> }) {
             </button>
             <span>
               {columns.map((name) => (
-                <b>{name}</b>
+                <b>
+                  <Badge name={name} hue={hueOf(name)} /> {name}
+                </b>
               ))}
             </span>
           </div>
@@ -118,7 +120,6 @@ function Row({ event, place }: { event: Entry; place: (node: string) => number }
       const style = {
         left: `${Math.min(from, end)}%`,
         width: `${Math.abs(end - from)}%`,
-        "--colour": `var(--${run.value.payload(message)?.colour ?? "faint"})`,
       };
       return (
         <span class={`arrow ${fate} ${to < from ? "leftwards" : ""}`} style={style}>

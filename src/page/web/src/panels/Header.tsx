@@ -1,26 +1,28 @@
 import { useRef } from "preact/hooks";
 import { SHORTCUTS } from "../keyboard";
 import { MARKS } from "../model/describe";
-import { data, run } from "../player";
-import { gone, refusal, send } from "../server";
+import { data, heading, run } from "../player";
+import { gone, refusal, sendInPresent } from "../server";
 import { chapter, chapters, dark, openChapter } from "../view";
+import { KeyFinder } from "./KeyFinder";
 import { IconButton, MarkSymbol } from "./parts";
 
 export function Header() {
-  const { title, seed, event_hash } = run.value.recording;
+  const { seed, event_hash } = run.value.recording;
   const alert = gone.value
     ? `kvsim does not answer. This is the last state that it sent.${data.mode === "live" ? " Start kvsim ui again to go on." : ""}`
     : refusal.value;
   return (
     <header>
       <h1>
-        <span class="brand">kvsim</span> {title.replace(/^kvsim\b/, "")}
+        <span class="brand">kvsim</span> {heading.value.replace(/^kvsim\b/, "")}
       </h1>
       <span class="origin">
         {[data.mode === "watch" && "read-only", seed && `seed ${seed}`, event_hash && `event hash ${event_hash}`]
           .filter(Boolean)
           .join(" · ")}
       </span>
+      <KeyFinder />
       {chapters.length > 1 && (
         <select
           aria-label="Chapter"
@@ -59,7 +61,7 @@ function Lessons({ titles }: { titles: string[] }) {
         <form method="dialog">
           <h2>Lessons</h2>
           {titles.map((title, i) => (
-            <button class="choice" onClick={() => send(`lesson ${i + 1}`)}>
+            <button class="choice" onClick={() => sendInPresent(`lesson ${i + 1}`)}>
               <code>lesson {i + 1}</code> {title}
             </button>
           ))}
@@ -79,12 +81,21 @@ function Help() {
         <form method="dialog">
           <h2>The picture</h2>
           <p>
-            Each tick on the ring is a virtual node. The replicas of a key have a strong outline and show their values.
-            Each write has a colour. Small dots are gossip and other messages. Click a node to open it.
+            A hue stands for a node. A bead is one of its virtual nodes, and the arc before the bead is the range for
+            which the node is the primary. A dot is a key. To find its replicas, walk clockwise, and skip the nodes that
+            you have met.
+          </p>
+          <p>
+            A card is a node: its bar counts its copies, and its pill is its value of the key. ★ marks the leader. Click
+            a card to open it. Small dots on the wires are gossip and other messages. Red means a fault.
           </p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>
-          <h2>The slider</h2>
-          <p>The slider stretches operations and shortens waits. The clock shows the true virtual time.</p>
+          <h2>The time line</h2>
+          <p>
+            It stretches operations and shortens waits. The clock shows the true virtual time.
+            {data.mode === "live" &&
+              " At its end, Play lets the cluster's time run. A command in the past drops everything after it; Undo brings that back."}
+          </p>
           <ul class="buttons">
             {Object.entries(MARKS).map(([kind, { name }]) => (
               <li>

@@ -2,8 +2,8 @@
 import { computed } from "@preact/signals";
 import type { Entry } from "../model/run";
 import { answers, data, index, playing, run } from "../player";
-import { lesson, send } from "../server";
-import { classes } from "./parts";
+import { lesson, sendInPresent } from "../server";
+import { classes, Prose } from "./parts";
 
 const letter = (choice: number) => String.fromCharCode("a".charCodeAt(0) + choice);
 const reveal = (element: HTMLElement | null) => element?.focus();
@@ -17,12 +17,14 @@ export function Question({ event }: { event: Entry<"question"> }) {
     data.mode === "saved" ? !answered : lesson.value === "question" && event === run.value.all("question").at(-1);
   const choose = (choice: number) => {
     if (data.mode === "saved") answers.value = new Map(answers.value).set(event, choice);
-    else send(letter(choice));
+    else sendInPresent(letter(choice));
   };
   return (
     <div class="card question" role="group" aria-label="Question">
       <h2>Question</h2>
-      <p>{event.text}</p>
+      <p>
+        <Prose text={event.text} />
+      </p>
       {event.choices.map((text, i) => (
         <button
           class={classes({
@@ -33,13 +35,17 @@ export function Question({ event }: { event: Entry<"question"> }) {
           disabled={!open}
           onClick={() => choose(i)}
         >
-          <code>{letter(i)}</code> {text}
+          <code>{letter(i)}</code>{" "}
+          <span>
+            <Prose text={text} />
+          </span>
         </button>
       ))}
       {answered && (
         <>
           <p class="verdict">
-            <b>{chosen === event.correct ? "Right." : `No, the answer is ${letter(event.correct)}.`}</b> {event.why}
+            <b>{chosen === event.correct ? "Right." : `No, the answer is ${letter(event.correct)}.`}</b>{" "}
+            <Prose text={event.why} />
           </p>
           {waiting.value === event && (
             <button class="primary" ref={reveal} onClick={() => (playing.value = true)}>
@@ -56,7 +62,9 @@ export function Exercise({ event }: { event: Entry<"exercise"> }) {
   return (
     <div class="card exercise" role="group" aria-label="Exercise">
       <h2>Exercise</h2>
-      <p>{event.text}</p>
+      <p>
+        <Prose text={event.text} />
+      </p>
       {data.mode === "saved" && (
         <>
           <p class="note">
@@ -65,7 +73,9 @@ export function Exercise({ event }: { event: Entry<"exercise"> }) {
           {event.hint && (
             <details>
               <summary>Hint</summary>
-              <p>{event.hint}</p>
+              <p>
+                <Prose text={event.hint} />
+              </p>
             </details>
           )}
           {event.solution.length > 0 && (

@@ -1,9 +1,9 @@
 import { isDown, type Node } from "../model/cluster";
-import { rangesOf } from "../model/ring";
 import { counted, number, quoted, seconds } from "../model/text";
 import { cluster, data, index, run } from "../player";
 import type { LogRecord } from "../recording";
-import { focus, panel, tokens } from "../view";
+import { arcs, focus } from "../scene";
+import { panel } from "../view";
 import { partitionCommand } from "./Actions";
 import { Chip, CommandButton, KeyButton, Panel } from "./parts";
 
@@ -59,15 +59,14 @@ const Facts = ({ facts }: { facts: Record<string, string | false | undefined> })
 
 function Figures({ node }: { node: Node }) {
   const { figures } = node;
-  const ranges = rangesOf(tokens.value, node.name);
-  const share = ranges.reduce((sum, [from, to]) => sum + to - from, 0);
+  const share = arcs.value?.shares.find(([name]) => name === node.name)?.[1];
   const hints = [...node.hints].map(([target, count]) => `${number(count)} for ${target}`).join(", ");
   return (
     <Facts
       facts={{
         State: condition(node),
-        Ring: `${counted(ranges.length, "virtual node")}, primary for ${(share * 100).toFixed(1)} %`,
-        Keys: figures !== undefined && number(figures.keys),
+        Ring: counted(node.vnodes, "virtual node") + (share ? `, primary for ${share}` : ""),
+        Copies: figures !== undefined && number(figures.keys),
         Log: figures && counted(figures.log_bytes, "byte"),
         Hints: hints || ((data.mode !== "watch" || figures?.hints) && "none"),
       }}
@@ -183,7 +182,7 @@ export function NodeList() {
           <tr>
             <th>Node</th>
             <th>State</th>
-            <th>Keys</th>
+            <th>Copies</th>
             <th>Log</th>
           </tr>
         </thead>

@@ -7,7 +7,7 @@ import { counted, number } from "../model/text";
 import { messagesBefore } from "../model/traffic";
 import { index, marks, pace, position, run } from "../player";
 import { theme } from "../view";
-import { useWidth } from "./parts";
+import { useSize } from "./parts";
 
 const COLUMNS = 120;
 const counts = computed(() => run.value.all("counts"));
@@ -39,14 +39,14 @@ const series = computed((): [number[], number[], number[]] => {
 
 export function Plot() {
   const box = useRef<HTMLDivElement>(null);
-  const width = useWidth(box);
+  const size = useSize(box);
   useSignalEffect(() => {
     const colour = theme.value;
     const hidden = { show: false };
     const plot = new uPlot(
       {
-        width: width.value,
-        height: 40,
+        width: size.value.width,
+        height: 24,
         padding: [2, 0, 1, 0],
         axes: [hidden, hidden],
         legend: hidden,
@@ -67,24 +67,25 @@ export function Plot() {
       plot.destroy();
     };
   });
+  return <div class="plot" ref={box} />;
+}
+
+export function PlotCaption() {
   const { only_counted } = run.value.recording;
   const peak = Math.round(Math.max(...series.value[1], ...series.value[2]));
   return (
-    <figure class="plot">
-      <figcaption>
-        <p>
-          Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - failed</span>
+    <div class="plot-caption">
+      <p class="peak">
+        Up to {number(peak)} operations a second: <span class="ok">— ok</span> <span class="failed">- - failed</span>
+      </p>
+      <Totals />
+      <Messages />
+      {!!only_counted && (
+        <p title="Stale, lost, failed or explained operations of the whole run whose messages were not kept">
+          Only counted: {counted(only_counted, "marked operation")}
         </p>
-        <Totals />
-        <Messages />
-        {!!only_counted && (
-          <p title="Stale, lost, failed or explained operations of the whole run whose messages were not kept">
-            Only counted: {counted(only_counted, "marked operation")}
-          </p>
-        )}
-      </figcaption>
-      <div ref={box} />
-    </figure>
+      )}
+    </div>
   );
 }
 

@@ -1,6 +1,6 @@
 import { useSignal } from "@preact/signals";
 import { useRef } from "preact/hooks";
-import { complete, type Completion, gone, history, interrupt, send } from "../server";
+import { complete, type Completion, gone, history, interrupt, past, send } from "../server";
 
 const MAX_CANDIDATES = 12;
 
@@ -80,7 +80,7 @@ export function Prompt() {
         <input
           id="prompt"
           ref={input}
-          placeholder="help"
+          placeholder={past.value ? "drops the future" : "help"}
           autocomplete="off"
           autocapitalize="off"
           spellcheck={false}

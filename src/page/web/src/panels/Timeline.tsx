@@ -4,8 +4,11 @@ import { MARKS } from "../model/describe";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
 import {
+  atEnd,
+  commands,
   data,
   marks,
+  moving,
   pace,
   playing,
   position,
@@ -14,74 +17,100 @@ import {
   run,
   seek,
   seekEvent,
-  speed,
   step,
-  stepMark,
   toEnd,
-  togglePlay,
 } from "../player";
-import { setSpeed } from "../server";
-import { IconButton, MarkSymbol, useWidth } from "./parts";
-import { Plot } from "./Plot";
+import { continueHere, controls, gone, past, togglePlay, undo } from "../server";
+import { chapter, chapters, openChapter } from "../view";
+import { IconButton, MarkSymbol, useSize } from "./parts";
+import { Plot, PlotCaption } from "./Plot";
 
-const SPEEDS = [0, 0.01, 0.1, 1, 10];
 const SLIDER_STEPS = 10_000;
 const MARK_PIXELS = 20;
 
 const fraction = (position: number) => position / (pace.value.end || 1);
 const time = computed(() => seconds(pace.value.timeAt(position.value)));
-const hasClients = computed(() => run.value.all("start").some((start) => start.sample));
-const behind = computed(() => !playing.value || pace.value.end - position.value > 2);
+/** A campaign has clients, but no commands. */
+const hasClients = computed(() =>
+  commands.value.length
+    ? commands.value.some(({ text }) => /^clients\b/i.test(text))
+    : run.value.all("start").length > 0,
+);
 
 export function Timeline() {
+  const hasPlot = hasClients.value || !!run.value.recording.only_counted;
+  const play = data.mode === "live" && atEnd.value ? "Let time run" : "Play";
   return (
     <section class="timeline" aria-label="Time">
+      {hasPlot && <PlotCaption />}
+      <div class="transport">
+        <IconButton icon={moving.value ? "pause" : "play"} label={moving.value ? "Pause" : play} onClick={togglePlay} />
+        <IconButton icon="back" label="Step back" onClick={() => step(-1)} />
+        <IconButton icon="step" label="Step" onClick={() => step(1)} />
+      </div>
       <div class="track">
-        {(hasClients.value || !!run.value.recording.only_counted) && <Plot />}
+        {hasPlot && <Plot />}
         <Marks />
         <Slider />
       </div>
-      <div class="transport">
-        <IconButton icon="previous" label="Previous mark" onClick={() => stepMark(-1)} />
-        <IconButton icon="back" label="Step back" onClick={() => step(-1)} />
-        <IconButton
-          icon={playing.value ? "pause" : "play"}
-          label={playing.value ? "Pause" : "Play"}
-          onClick={togglePlay}
-        />
-        <IconButton icon="step" label="Step" onClick={() => step(1)} />
-        <IconButton icon="next" label="Next mark" onClick={() => stepMark(1)} />
-        <select
-          aria-label="Playback speed"
-          title="Playback speed"
-          value={rate.value}
-          onChange={(event) => (rate.value = Number(event.currentTarget.value))}
-        >
-          {RATES.map((rate) => (
-            <option value={rate}>{rate}×</option>
-          ))}
-        </select>
-      </div>
-      {data.mode === "live" && (
-        <div class="transport">
-          <select
-            aria-label="Speed of the cluster's time"
-            value={speed.value}
-            onChange={(event) => setSpeed(Number(event.currentTarget.value))}
-          >
-            {SPEEDS.map((speed) => (
-              <option value={speed}>{speed ? `Time runs at ${speed}×` : "Time stands still"}</option>
-            ))}
-          </select>
-          <button disabled={!behind.value} onClick={toEnd}>
-            Skip to now
-          </button>
-        </div>
-      )}
-      <p class="clock">
-        <small>virtual time</small> <b>{time}</b>
+      <p class="clock" title="Virtual time">
+        <b>{time}</b>
       </p>
+      <select
+        aria-label="Speed"
+        title="Speed"
+        value={rate.value}
+        onChange={(event) => (rate.value = Number(event.currentTarget.value))}
+      >
+        {RATES.map((rate) => (
+          <option value={rate}>{rate}×</option>
+        ))}
+      </select>
+      <Onwards />
     </section>
+  );
+}
+
+/** The button keeps its room while it is of no use, so that the slider does not move under the mouse. */
+function Onwards() {
+  const nextChapter = () => {
+    openChapter(chapter.value + 1);
+    playing.value = true;
+  };
+  if (data.mode === "live")
+    return (
+      <button
+        class="primary"
+        disabled={!past.value || gone.value}
+        title="Drop everything after this moment"
+        onClick={() => continueHere()}
+      >
+        Continue from here
+      </button>
+    );
+  return chapter.value + 1 < chapters.length ? (
+    <button class="primary" onClick={nextChapter}>
+      Next chapter
+    </button>
+  ) : null;
+}
+
+/** Says what became of the session, after a change of its past. */
+export function Notice() {
+  const { notice, can_undo } = controls.value;
+  return (
+    <div role="status">
+      {notice && (
+        <p class="notice">
+          {notice}{" "}
+          {can_undo && (
+            <button class="link" onClick={undo}>
+              Undo
+            </button>
+          )}
+        </p>
+      )}
+    </div>
   );
 }
 
@@ -104,7 +133,7 @@ function Slider() {
 /** Shows the marks that have room. Of two that would overlap, the one that comes later in MARKS stays. */
 function Marks() {
   const row = useRef<HTMLDivElement>(null);
-  const width = useWidth(row).value;
+  const width = useSize(row).value.width;
   const x = (mark: Entry) => fraction(pace.value.at[mark.index]) * width;
   const rank = (mark: Entry<"mark">) => Object.keys(MARKS).indexOf(mark.kind);
   const shown: Entry<"mark">[] = [];

@@ -1,14 +1,14 @@
 // The commands, their answers and the text of a lesson, in step with the position.
 import { computed } from "@preact/signals";
-import { isProblem } from "../model/cluster";
 import { countWhile } from "../model/numbers";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
 import { data, index, pace, run, seekEvent } from "../player";
+import { titleMark } from "../scene";
 import { Scenarios } from "./Actions";
 import { Figure } from "./Findings";
 import { Exercise, Question } from "./Lesson";
-import { classes, KeyButton, MarkSymbol, useFollow, WhyButton } from "./parts";
+import { classes, KeyButton, MarkSymbol, Prose, useFollow, WhyButton, words } from "./parts";
 
 const MAX_PAST = 300;
 const MAX_FUTURE = 30;
@@ -21,10 +21,13 @@ const columns = (text: string) =>
     text.split("\n").reduce((most, line) => Math.max(most, line.length), 1),
   );
 
+/** A request that has failed needs no mark here, since its answer is the error. */
 const entries = computed(() =>
   run.value
-    .all("command", "answer", "say", "question", "exercise", "mark")
-    .filter((event) => event.type !== "mark" || (isProblem(event) && pace.value.featured.has(event))),
+    .all("command", "answer", "chapter", "say", "question", "exercise", "mark")
+    .filter(
+      (event) => event.type !== "mark" || (["stale", "lost"].includes(event.kind) && pace.value.featured.has(event)),
+    ),
 );
 const passed = computed(() => countWhile(entries.value, (event) => event.index <= index.value));
 
@@ -61,6 +64,7 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
           <pre
             class={classes({ answer: true, error: !event.ok, aligned: COLUMNS.test(event.text) })}
             style={{ "--columns": columns(event.text) }}
+            ref={data.mode === "live" && !event.ok && event === entries.value.at(-1) ? reveal : undefined}
           >
             {words(event.text)}
           </pre>
@@ -69,14 +73,20 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
           ))}
         </>
       );
+    case "chapter":
+      return <h2 class="chapter">{event.text}</h2>;
     case "say":
-      return <p class={classes({ say: true, conclusion: event.conclusion })}>{event.text}</p>;
+      return (
+        <p class={classes({ say: true, conclusion: event.conclusion })}>
+          <Prose text={event.text} />
+        </p>
+      );
     case "question":
       return <Question event={event} />;
     case "exercise":
       return <Exercise event={event} />;
     case "mark":
-      return (
+      return event === titleMark.value ? null : (
         <p class={`problem ${event.kind}`}>
           <MarkSymbol kind={event.kind} />
           <span>{event.text}</span>
@@ -86,9 +96,9 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
   }
 }
 
-/** Keeps a line from breaking inside a flag. */
-const words = (text: string) =>
-  text.split(/(--[a-z-]+)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
+/** On a phone the transcript is below the picture, where nobody would see an error. */
+const reveal = (element: HTMLElement | null) =>
+  void (element && requestAnimationFrame(() => element.scrollIntoView({ block: "nearest" })));
 
 function Command({ event }: { event: Entry<"command"> }) {
   const [, verb, key, rest] =

@@ -4,6 +4,7 @@ import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { MARKS } from "../model/describe";
 import type { Entry, Value } from "../model/run";
+import { initials } from "../model/text";
 import { gone, send } from "../server";
 import { chosenKey, explain, resetView } from "../view";
 
@@ -12,14 +13,14 @@ export const classes = (flags: Record<string, unknown>) =>
     .filter((name) => flags[name])
     .join(" ");
 
-export function useWidth(element: RefObject<HTMLElement | null>) {
-  const width = useSignal(100);
+export function useSize(element: RefObject<HTMLElement | null>) {
+  const size = useSignal({ width: 100, height: 100 });
   useLayoutEffect(() => {
-    const observer = new ResizeObserver(([entry]) => (width.value = entry.contentRect.width));
+    const observer = new ResizeObserver(([{ contentRect }]) => (size.value = contentRect));
     observer.observe(element.current!);
     return () => observer.disconnect();
   }, []);
-  return width;
+  return size;
 }
 
 /** Scrolls a list, and not the page, so that its item of class `current` stays in sight. */
@@ -42,10 +43,51 @@ export function useFollow(changes: unknown[]) {
 }
 
 export const Chip = ({ value }: { value: Value }) => (
-  <span class="chip" style={{ background: `var(--${value.colour})`, "--length": value.text.length }} title={value.text}>
+  <span class={`chip ${value.tone}`} title={value.text}>
     {value.text}
   </span>
 );
+
+/** A node's number in its hue. */
+export const Badge = ({ name, hue = 0 }: { name: string; hue?: number }) => (
+  <span class={`badge h${hue}`} aria-hidden="true">
+    <span class={`on-h${hue}`} data-initials={initials(name)} />
+  </span>
+);
+
+const MARKUP = /`([^`]+)`|\*\*(.+?)\*\*|\[([^\]]+)\]\((https?:\/\/[^\s)]+)\)|<?(https?:\/\/[^\s<>]*[^\s<>.,;:!?)])>?/;
+
+/** The text of a lesson, with the code, bold words and links of Markdown. */
+export function Prose({ text }: { text: string }) {
+  const parts: ComponentChildren[] = [];
+  for (let match; (match = MARKUP.exec(text)); text = text.slice(match.index + match[0].length)) {
+    const [, code, bold, label, target, address] = match;
+    parts.push(text.slice(0, match.index));
+    if (code) parts.push(<code>{words(code)}</code>);
+    else if (bold)
+      parts.push(
+        <b>
+          <Prose text={bold} />
+        </b>,
+      );
+    else
+      parts.push(
+        <a href={target ?? address} target="_blank" rel="noreferrer">
+          {label ?? address}
+        </a>,
+      );
+  }
+  return (
+    <>
+      {parts}
+      {words(text)}
+    </>
+  );
+}
+
+/** Keeps a line from breaking inside a flag. */
+export const words = (text: string) =>
+  text.split(/(--[a-z-]+)/).map((part, i) => (i % 2 ? <span class="flag">{part}</span> : part));
 
 export const MarkSymbol = ({ kind }: Pick<Entry<"mark">, "kind">) => (
   <span class={`symbol ${kind}`} data-symbol={MARKS[kind].symbol} aria-hidden="true" />
@@ -65,8 +107,8 @@ export const WhyButton = ({ mark }: { mark: Entry<"mark"> }) =>
   ) : null;
 
 /** A button whose label is the command that it sends. */
-export const CommandButton = ({ line }: { line: string }) => (
-  <button class="send" disabled={gone.value} onClick={() => send(line)}>
+export const CommandButton = ({ line, run = send }: { line: string; run?: (line: string) => void }) => (
+  <button class="send" disabled={gone.value} onClick={() => run(line)}>
     {line}
   </button>
 );
@@ -76,8 +118,6 @@ const ICONS = {
   pause: "M8 5v14M16 5v14",
   back: "M15 6l-6 6 6 6",
   step: "M9 6l6 6-6 6",
-  previous: "M18 6l-6 6 6 6M7 6v12",
-  next: "M6 6l6 6-6 6M17 6v12",
   close: "M6 6l12 12M18 6L6 18",
   moon: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10z",
   help: "M8 9a4 4 0 1 1 6 3.4c-1.4.8-2 1.3-2 2.6M12 19v.1",

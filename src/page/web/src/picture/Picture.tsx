@@ -1,65 +1,94 @@
-import { useSignal, useSignalEffect } from "@preact/signals";
-import { useMemo, useRef } from "preact/hooks";
-import { counted } from "../model/text";
-import { useWidth } from "../panels/parts";
-import { cluster } from "../player";
-import { theme } from "../view";
-import { drawBackground } from "./background";
-import { Dots, drawMessages } from "./messages";
-import { Nodes } from "./Nodes";
-import { Pen } from "./pen";
+// The picture: the ring, the cards of the nodes and their wires; or else a join or a removal.
+import { computed } from "@preact/signals";
+import { clamp } from "../model/numbers";
+import { MOVE } from "../model/pace";
+import { classes } from "../panels/parts";
+import { cluster, pace, position } from "../player";
+import { arcs, dots, focus, movement, operation } from "../scene";
+import { openNode, pointed, reducedMotion } from "../view";
+import { Board } from "./Board";
+import { select } from "./Cards";
 
-/** Three layers: the ring, the nodes and the messages. The nodes are buttons, so that a keyboard reaches them. */
-export function Picture() {
-  const background = useRef<HTMLCanvasElement>(null);
-  const foreground = useRef<HTMLCanvasElement>(null);
-  const width = useWidth(background);
-  const frame = useSignal(0);
-  const dots = useMemo(() => new Dots(), []);
+const RING_BOX = "-205 -205 410 410";
 
-  useSignalEffect(() => drawBackground(new Pen(background.current!, width.value, theme.value)));
-  useSignalEffect(() => {
-    const pen = new Pen(foreground.current!, width.value, theme.value);
-    const moving = dots.draw(pen, performance.now());
-    drawMessages(pen);
-    if (!moving) return;
-    const next = frame.value + 1;
-    const request = requestAnimationFrame(() => (frame.value = next));
-    return () => cancelAnimationFrame(request);
-  });
-
-  return (
-    <div class="frame">
-      <div class="picture">
-        <canvas ref={background} role="img" aria-label="The ring, with a tick for each virtual node" />
-        <Nodes />
-        <canvas ref={foreground} class="messages" aria-hidden="true" />
+export const Picture = () => (
+  <div class="scene">
+    {movement.value ? (
+      <Movement />
+    ) : (
+      <div class="cluster">
+        <Ring />
+        <Board />
       </div>
+    )}
+    <Faults />
+  </div>
+);
+
+/** Shows elements of SVG. kvsim has escaped the keys in them, and the page's security policy lets no script run. */
+const Drawn = ({ svg = "", name }: { svg?: string; name?: string }) => (
+  <g class={name} dangerouslySetInnerHTML={{ __html: svg }} />
+);
+
+function Ring() {
+  const raised = pointed.value ?? openNode.value;
+  return (
+    <svg
+      class={classes({ figure: true, dial: true, faded: operation.value })}
+      viewBox={RING_BOX}
+      role="img"
+      aria-label="The ring"
+    >
+      {raised && <style>{`.range[data-node="${CSS.escape(raised)}"] { stroke-width: 28px }`}</style>}
+      <Drawn name="arcs" svg={arcs.value?.svg} />
+      <Drawn name="dots" svg={dots.value?.svg} />
+      <Drawn name="walk" svg={focus.value?.svg} />
+    </svg>
+  );
+}
+
+/** The part of the way that the keys have travelled. */
+const progress = computed(() =>
+  reducedMotion.value || !movement.value
+    ? 1
+    : clamp((position.value - pace.value.at[movement.value.event.index]) / MOVE + 1e-6),
+);
+
+/** picture.css makes the motion from `--progress`, so it follows the time line. */
+function Movement() {
+  const { panels } = movement.value!;
+  const onClick = (event: Event) => {
+    const name = (event.target as Element).closest<SVGElement>("[data-node]")?.dataset.node;
+    if (name) select(name);
+  };
+  return (
+    <div
+      class={classes({ movement: true, single: panels.length === 1, arrived: progress.value > 0.6 })}
+      style={{ "--progress": progress.value }}
+    >
+      {panels.map(({ title, subtitle, dial, flow, size }, i) => (
+        <section aria-label={title}>
+          <h3 title={subtitle}>{i ? title : "On the ring"}</h3>
+          <svg class="figure dial" viewBox={RING_BOX} role="img" aria-label={title}>
+            <Drawn svg={dial} />
+          </svg>
+          <svg class="figure flow" viewBox={`0 0 ${size.join(" ")}`} role="img" aria-label={subtitle} onClick={onClick}>
+            <Drawn svg={flow} />
+          </svg>
+        </section>
+      ))}
     </div>
   );
 }
 
-/** The size of the ring and the faults of the network, in words. */
-export function Conditions() {
-  const { ring, network } = cluster.value;
-  if (!ring) return null;
-  return (
-    <ul class="conditions">
-      <li>
-        {counted(ring.members.length, "node")}, {counted(ring.replicas, "replica")}
-      </li>
-      <li title="The small marks on the ring decide where a key belongs. The places of the large circles mean nothing.">
-        {counted(
-          ring.members.reduce((sum, [, vnodes]) => sum + vnodes, 0),
-          "virtual node",
-        )}
-      </li>
-      {ring.next && <li class="change">ring change: {ring.stage}</li>}
-      {network?.faults.map((fault) => (
-        <li class="fault" title={fault}>
-          {fault}
-        </li>
+/** The faults of the network, as commands. */
+function Faults() {
+  const faults = cluster.value.network?.faults ?? [];
+  return faults.length ? (
+    <ul class="faults">
+      {faults.map((fault) => (
+        <li>{fault.replace(/(,[^,\s]+){4,}/g, (names) => ` and ${names.split(",").length - 1} more`)}</li>
       ))}
     </ul>
-  );
+  ) : null;
 }

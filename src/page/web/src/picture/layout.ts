@@ -1,125 +1,119 @@
-// The geometry of the picture. It is 100 units wide and high, and (0, 0) is its centre.
+// The places of the cards and of the wires between them. A unit is a sixteenth of the page's font size.
+import { clamp } from "../model/numbers";
 import type { Entry } from "../model/run";
 
 export interface Point {
   x: number;
   y: number;
 }
-/** A quadratic Bézier curve. */
-export type Curve = [from: Point, control: Point, to: Point];
-
-export const RING_RADIUS = 46;
-/** With more nodes than this, only the replicas of the key in focus are large enough to show a value. */
-const MAX_LARGE_NODES = 9;
-
-/** Returns the point at a fraction of the circle, clockwise from the top. */
-export const polar = (fraction: number, radius: number): Point => ({
-  x: radius * Math.sin(fraction * 2 * Math.PI),
-  y: -radius * Math.cos(fraction * 2 * Math.PI),
-});
-export const between = (a: Point, b: Point, t: number): Point => ({
-  x: a.x + (b.x - a.x) * t,
-  y: a.y + (b.y - a.y) * t,
-});
-export const along = ([from, control, to]: Curve, t: number) =>
-  between(between(from, control, t), between(control, to, t), t);
-const distance = (a: Point, b: Point) => Math.hypot(a.x - b.x, a.y - b.y);
-const sample = (curve: Curve) => Array.from({ length: 65 }, (_, i) => along(curve, i / 64));
-
+/** A cubic Bézier curve. */
+export type Curve = [from: Point, Point, Point, to: Point];
 type Partitions = Entry<"network">["partitions"];
 
-/** Returns the nodes in an order in which those on one side of a partition are neighbours. */
-function arrange(names: string[], partitions: Partitions): string[] {
-  const groupOf = names.map((name) =>
-    partitions.map(({ sides }) => sides.findIndex((side) => side.includes(name))).join(),
-  );
-  const groups = [...new Set(groupOf)];
-  const changes = groupOf.filter((group, i) => group !== groupOf.at(i - 1)).length;
-  return changes <= groups.length ? names : groups.flatMap((group) => names.filter((_, i) => groupOf[i] === group));
-}
+/** With more nodes than this, only those in focus get a card, and the others a small bar. */
+export const MAX_CARDS = 12;
+export const BAR_PITCH = 25;
+export const CLIENT_WIDTH = 52;
+/** The height that a partition line takes. */
+const BORDER = 28;
+const [MIN_PITCH, FULL_PITCH, MAX_PITCH] = [27, 50, 88];
 
-export interface Place extends Point {
-  radius: number;
-  small: boolean;
-  /** The fraction of the circle at which the node's part begins. */
-  from: number;
+export const rem = (units: number) => `${units / 16}rem`;
+
+const between = (a: Point, b: Point, t: number) => ({ x: a.x + (b.x - a.x) * t, y: a.y + (b.y - a.y) * t });
+
+/** Returns the first `part` of a curve (de Casteljau). */
+export function beginning([a, b, c, d]: Curve, part: number): Curve {
+  const [ab, bc, cd] = [between(a, b, part), between(b, c, part), between(c, d, part)];
+  const abc = between(ab, bc, part);
+  return [a, ab, abc, between(abc, between(bc, cd, part), part)];
+}
+export const along = (curve: Curve, part: number) => beginning(curve, part)[3];
+
+/** Returns the nodes in groups that are on the same side of each partition. Those on no side come last. */
+function groupsOf(names: string[], partitions: Partitions): string[][] {
+  const sidesOf = (name: string) =>
+    partitions.map(({ sides }) => String.fromCharCode(sides.findIndex((side) => side.includes(name)))).join("");
+  const groups = new Map<string, string[]>();
+  for (const name of names) groups.set(sidesOf(name), [...(groups.get(sidesOf(name)) ?? []), name]);
+  return [...groups.keys()].sort().map((sides) => groups.get(sides)!);
 }
 
 export class Layout {
-  /** The nodes in clockwise order. */
-  readonly places = new Map<string, Place>();
+  /** The height of the middle of each card. */
+  readonly cards = new Map<string, number>();
+  /** The blocks of small bars. */
+  readonly blocks: { top: number; names: string[] }[] = [];
   /** The lines of the partitions. */
-  readonly borders: { curve: Curve; oneWay: boolean }[];
+  readonly borders: { y: number; label: string; isCut: boolean }[] = [];
+  readonly cardWidth: number;
+  readonly cardHeight: number;
+  /** True if a card has room for only one line. */
+  readonly compact: boolean;
+  readonly height: number;
 
-  constructor(names: string[], partitions: Partitions, replicas: string[]) {
-    const crowded = names.length > MAX_LARGE_NODES;
-    const large = crowded ? replicas : names;
-    const largeShare = crowded ? Math.min(0.1, 0.7 / large.length) : 1 / names.length;
-    const smallShare = (1 - largeShare * large.length) / (names.length - large.length);
-    // Many small nodes stand in two rows.
-    const rows = smallShare < 0.016 ? 2 : 1;
-    let from: number | undefined;
-    for (const name of arrange(names, partitions)) {
-      const small = !large.includes(name);
-      const share = small ? smallShare : largeShare;
-      const radius = small ? Math.min(4.5, share * rows * 110) : Math.min(12.5, 6.5 + share * 21);
-      const inset = small ? (this.places.size % rows) * radius * 1.9 : 0;
-      // The first node is on the left, as it is in `partition node1 | node2,node3`.
-      from ??= 0.75 - share / 2;
-      this.places.set(name, { ...polar(from + share / 2, RING_RADIUS - 3.5 - radius - inset), radius, small, from });
-      from += share;
-    }
-    this.borders = partitions.flatMap(({ sides, one_way }) =>
-      this.separate(sides).map((curve) => ({ curve, oneWay: one_way })),
-    );
-  }
-
-  /** Returns the way of a message from edge to edge. It keeps to one side, so that a reply takes another way. */
-  route(from: string, to: string): Curve {
-    const [a, b] = [this.places.get(from)!, this.places.get(to)!];
-    const middle = between(a, b, 0.5);
-    const pull = this.places.size > 4 ? 0.2 : 0.9;
-    const control = { x: middle.x * pull - (b.y - a.y) * 0.09, y: middle.y * pull + (b.x - a.x) * 0.09 };
-    const edge = (node: Place) => between(node, control, node.radius / distance(node, control));
-    return [edge(a), control, edge(b)];
-  }
-
-  /** Returns the part of a route that lies before the first partition line. */
-  crossing(route: Curve): number {
-    const border = this.borders.flatMap(({ curve }) => sample(curve));
-    const points = sample(route);
-    const first = points.findIndex((point) => border.some((other) => distance(point, other) < 0.9));
-    return first < 0 ? 0.5 : first / (points.length - 1);
-  }
-
-  private nameAt(slot: number): string {
-    return [...this.places.keys()].at(slot % this.places.size)!;
-  }
-
-  /** Returns the point between a node and the one before it, by default just outside the ring. */
-  private gap(slot: number, radius = RING_RADIUS + 2.5): Point {
-    return polar(this.places.get(this.nameAt(slot))!.from, radius);
-  }
-
-  /** Returns the lines of one partition. */
-  private separate(sides: string[][]): Curve[] {
-    if (sides.length > 2) return sides.flatMap((side) => this.enclose(side));
-    const sideOf = [...this.places.keys()].map((name) => sides.findIndex((side) => side.includes(name)));
-    const meeting = sideOf.findIndex((side, slot) => side + sideOf.at(slot - 1)! === 1);
-    if (!sideOf.includes(-1) || meeting < 0) return this.enclose(sides[0]);
-    // Nodes on neither side talk to both, so the line ends before it reaches them.
-    return [[this.gap(meeting), this.gap(meeting, 20), this.gap(meeting, -8)]];
-  }
-
-  /** Returns a curve around each row of neighbours that belong to a side. */
-  private enclose(side: string[]): Curve[] {
-    const inside = (slot: number) => side.includes(this.nameAt(slot));
-    return [...this.places.keys()].flatMap((_, first): Curve[] => {
-      if (!inside(first) || inside(first - 1)) return [];
-      let end = first;
-      while (inside(end)) end++;
-      const [from, to] = [this.gap(first), this.gap(end)];
-      return [[from, between({ x: 0, y: 0 }, between(from, to, 0.5), -0.3), to]];
+  /** The layout is higher than `room` if the nodes do not fit. */
+  constructor(
+    names: string[],
+    inFocus: string[],
+    partitions: Partitions,
+    readonly width: number,
+    room: number,
+  ) {
+    this.cardWidth = clamp(width * 0.54 - 8, 150, 300);
+    const hasCard = (name: string) => names.length <= MAX_CARDS || inFocus.includes(name);
+    const groups = groupsOf(names, partitions).map((group, i, all) => {
+      const bars = group.filter((name) => !hasCard(name));
+      const sideOf = (sides: string[][], [name]: string[]) => sides.findIndex((side) => side.includes(name));
+      const cuts = partitions.filter(({ sides }) => {
+        const [own, above] = [group, all[i - 1] ?? group].map((group) => sideOf(sides, group));
+        return own !== above && own >= 0 && above >= 0;
+      });
+      const rows = Math.ceil(bars.length / Math.floor(this.cardWidth / BAR_PITCH));
+      const isNeutral = i > 0 && partitions.every(({ sides }) => sideOf(sides, group) < 0);
+      const cut = cuts.every((cut) => cut.one_way) ? "one-way partition" : "partition";
+      const label = cuts.length ? cut : isNeutral ? "these reach both sides" : "";
+      return { cards: group.filter(hasCard), bars, barsHeight: rows * BAR_PITCH, label, isCut: cuts.length > 0 };
     });
+
+    const fixed = groups.reduce((sum, { barsHeight, label }) => sum + barsHeight + (label ? BORDER : 0), 0);
+    const count = names.filter(hasCard).length;
+    const pitch = clamp((room - fixed) / (count || 1), names.length > MAX_CARDS ? FULL_PITCH : MIN_PITCH, MAX_PITCH);
+    this.compact = pitch < FULL_PITCH;
+    this.cardHeight = this.compact ? pitch - 3 : Math.min(pitch - 5, 58);
+    this.height = Math.max(room, fixed + count * pitch);
+
+    let y = (this.height - fixed - count * pitch) / 2;
+    for (const { cards, bars, barsHeight, label, isCut } of groups) {
+      if (label) this.borders.push({ y: y + BORDER / 2, label, isCut });
+      y += label ? BORDER : 0;
+      for (const name of cards) this.cards.set(name, (y += pitch) - pitch / 2);
+      if (bars.length) this.blocks.push({ top: y, names: bars });
+      y += barsHeight;
+    }
+  }
+
+  /** Returns the wire from one card to another. A longer one bulges more, and leaves nearer the middle of its cards. */
+  wire(from: string, to: string): Curve {
+    const [start, end] = [this.cards.get(from)!, this.cards.get(to)!];
+    const all = [...this.cards.values()];
+    const length = Math.abs(end - start) / (all.at(-1)! - all[0]);
+    const offset = Math.sign(end - start) * this.cardHeight * (0.42 - 0.2 * length);
+    const reach = Math.min(this.width - this.cardWidth - CLIENT_WIDTH - 10, 190, (all.at(-1)! - all[0]) * 0.7 + 20);
+    const x = this.cardWidth + ((20 + (reach - 20) * length) * 4) / 3;
+    const [a, b] = [start + offset, end - offset];
+    return [
+      { x: this.cardWidth, y: a },
+      { x, y: a },
+      { x, y: b },
+      { x: this.cardWidth, y: b },
+    ];
+  }
+
+  /** Returns the part of a wire that lies before the first partition line, or half of it if it crosses none. */
+  crossing(wire: Curve): number {
+    const isBeyond = (part: number) =>
+      this.borders.some(({ y, isCut }) => isCut && y > wire[0].y !== y > along(wire, part).y);
+    return Array.from({ length: 100 }, (_, i) => i / 100).find(isBeyond) ?? 0.5;
   }
 }

@@ -1,0 +1,107 @@
+//! Keeps the sample of keys that the page draws as dots.
+//!
+//! It follows the answers to clients, because listing all keys after each command would make scripts slow. A put that
+//! timed out counts as stored. The sample is taken anew after a ring change and after `clear`.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use super::state::RateLimit;
+use super::tape::Tape;
+use crate::api::recording::{KeySample, RecordedEvent, SampleChange, content_id};
+use crate::api::stats::OpStatus;
+use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
+use crate::node::ClientOp;
+use crate::types::{Key, Time};
+
+#[derive(Debug, Default)]
+pub(super) struct KeySampler {
+    sample: KeySample,
+    /// The wrapping sum of its tokens.
+    sum: u64,
+    /// The virtual times at which keys of the sample expire, and a time before which none does.
+    expiries: BTreeMap<Key, Time>,
+    next_expiry: Time,
+    /// The changes that are not recorded yet.
+    change: SampleChange,
+    limit: RateLimit,
+}
+
+impl KeySampler {
+    /// Takes the sample of all `keys`.
+    pub fn reset(&mut self, keys: &[Key]) {
+        let sample = KeySample::of(keys);
+        if sample != self.sample {
+            self.sample = sample;
+            self.note_all();
+        }
+    }
+
+    pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
+        let key = &client.request.key;
+        match (&client.request.op, status) {
+            (ClientOp::Put { value: Some(_), expires }, OpStatus::Ok | OpStatus::Indeterminate) => {
+                let ttl = expires.map(|expires| expires.since(world.clients_now_at(client.coordinator)));
+                self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
+            }
+            (ClientOp::Put { value: None, .. } | ClientOp::Delete, OpStatus::Ok) => self.remove(key),
+            _ => {}
+        }
+    }
+
+    /// Records the changes, as often as the limit allows.
+    pub fn record(&mut self, now: Time, tape: &mut Tape, is_forced: bool) {
+        if now >= self.next_expiry {
+            for (key, _) in Vec::from_iter(self.expiries.extract_if(.., |_, expiry| *expiry <= now)) {
+                self.remove(&key);
+            }
+            self.next_expiry = self.expiries.values().copied().min().unwrap_or(Time::NEVER);
+        }
+        self.limit.run(now, is_forced, || {
+            let zeros = self.sample.zeros;
+            let change = Arc::new(SampleChange { zeros, ..mem::take(&mut self.change) });
+            tape.keep(now, [RecordedEvent::Keys { id: content_id(&(self.sum, zeros)), change }])
+        });
+    }
+
+    fn insert(&mut self, key: &Key, expiry: Option<Time>) {
+        let zeros = self.sample.zeros;
+        let is_new = self.sample.offer(key);
+        if self.sample.zeros != zeros {
+            self.note_all();
+        } else if is_new {
+            self.sum = self.sum.wrapping_add(key.token().0);
+            self.note(key, true);
+        }
+
+        match expiry {
+            Some(expiry) if self.sample.keys.contains(key) => {
+                self.expiries.insert(key.clone(), expiry);
+                self.next_expiry = self.next_expiry.min(expiry);
+            }
+            _ => _ = self.expiries.remove(key),
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        if self.sample.keys.remove(key) {
+            self.sum = self.sum.wrapping_sub(key.token().0);
+            self.note(key, false);
+        }
+    }
+
+    fn note(&mut self, key: &Key, is_present: bool) {
+        self.change.keys.insert(key.clone(), is_present);
+        self.limit.has_changed = true;
+    }
+
+    fn note_all(&mut self) {
+        let keys = &self.sample.keys;
+        self.sum = keys.iter().fold(0, |sum, key| sum.wrapping_add(key.token().0));
+        self.change.is_reset = true;
+        self.change.keys = keys.iter().map(|key| (key.clone(), true)).collect();
+        self.limit.has_changed = true;
+    }
+}

@@ -1,0 +1,256 @@
+//! The drawings that the page lays over each other to show the ring.
+//!
+//! The page asks for a layer by its name, which is made of the `id`s of events:
+//!
+//! | name | shows |
+//! |---|---|
+//! | `arcs/RING` | the ranges of the nodes |
+//! | `dots/RING/KEYS` | the keys |
+//! | `walk/RING/KEY` | the way from a key to its replicas; `KEY` is its text in the recording |
+//! | `moved/MOVED` | a join or a removal |
+//!
+//! A live page gets each layer when it needs it. A saved page has no kvsim to ask, so it carries a selection.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use serde::Serialize;
+
+use super::svg::ring::dial::{Arcs, Dial};
+use super::svg::ring::movement::{self, Panel};
+use super::svg::ring::walk::{self, Walk};
+use crate::api::recording::{KeySample, Label, RecordedEvent, Recording, RingMember, ShortKey};
+use crate::api::summary::copies_by_node;
+use crate::cluster::Cluster;
+use crate::ring::Member;
+use crate::types::{Key, MAX_VNODES, escape};
+
+/// One drawing.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+pub enum Layer {
+    Arcs(Arcs),
+    Dots { svg: String },
+    Walk(Walk),
+    Moved { panels: Vec<Panel> },
+}
+
+/// Draws the layer with this name. Returns `None` if the recording lacks its subject.
+pub fn draw(recording: &Recording, name: &str) -> Option<Layer> {
+    let events = || recording.events.iter().map(|timed| &timed.event);
+    let dial = |wanted: &str| {
+        events().find_map(|event| match event {
+            RecordedEvent::Ring { id, members, replicas, .. } if id == wanted => Some(Dial::new(members, *replicas)),
+            _ => None,
+        })
+    };
+
+    match name.splitn(3, '/').collect::<Vec<_>>()[..] {
+        ["arcs", ring] => Some(Layer::Arcs(dial(ring)?.arcs())),
+        ["dots", ring, wanted] => {
+            let mut sample = KeySample::default();
+            events().find(|event| {
+                let RecordedEvent::Keys { id, change } = event else { return false };
+                sample.apply(change);
+                id == wanted
+            })?;
+            Some(Layer::Dots { svg: dial(ring)?.dots(&sample) })
+        }
+        ["walk", ring, text] => {
+            // The text of a long key is cut, so only its event knows it.
+            let known = events().filter_map(key_of).find(|key| key.to_string() == text).map(|key| key.0.clone());
+            Some(Layer::Walk(walk::draw(&dial(ring)?, &known.or_else(|| typed_key(text))?)))
+        }
+        ["moved", wanted] => events().find_map(|event| match event {
+            RecordedEvent::Moved { id, movement } if id == wanted => {
+                Some(Layer::Moved { panels: movement::panels(movement) })
+            }
+            _ => None,
+        }),
+        _ => None,
+    }
+}
+
+/// Draws the layers that a recording needs, by name. Each kind has a budget, in which the later ones come first.
+pub fn for_saved_page(recording: &Recording) -> BTreeMap<String, Layer> {
+    let names = LayerNames::of(recording);
+    let mut layers = BTreeMap::new();
+    let kinds = [
+        (names.arcs, usize::MAX),
+        (names.dots, 300_000),
+        (names.moved, 400_000),
+        (names.shown_walks, 300_000),
+        (names.other_walks, 25_000),
+    ];
+    for (names, budget) in kinds {
+        let mut bytes = 0;
+        for name in names.into_iter().rev() {
+            if bytes < budget
+                && !layers.contains_key(&name)
+                && let Some(layer) = draw(recording, &name)
+            {
+                bytes += serde_json::to_vec(&layer).map_or(0, |json| json.len());
+                layers.insert(name, layer);
+            }
+        }
+    }
+    layers
+}
+
+/// The names of the layers that a page may ask for, in the order of their events.
+#[derive(Default)]
+struct LayerNames {
+    arcs: Vec<String>,
+    dots: Vec<String>,
+    moved: Vec<String>,
+    /// The walks of the keys that playback shows.
+    shown_walks: Vec<String>,
+    /// Those that a viewer may look for. The most likely come last.
+    other_walks: Vec<String>,
+}
+
+impl LayerNames {
+    fn of(recording: &Recording) -> LayerNames {
+        let mut names = LayerNames::default();
+        for timed in &recording.events {
+            match &timed.event {
+                RecordedEvent::Ring { id, .. } => names.arcs.push(format!("arcs/{id}")),
+                RecordedEvent::Moved { id, .. } => names.moved.push(format!("moved/{id}")),
+                _ => {}
+            }
+        }
+        names.arcs.dedup();
+        names.add_dots(recording);
+        names.add_walks(recording);
+        names
+    }
+
+    /// Among many dots nobody misses a few, so small changes are left out. The page then shows the previous drawing.
+    fn add_dots(&mut self, recording: &Recording) {
+        let (mut ring, mut keys) = ("", None);
+        let (mut sample, mut drawn) = (KeySample::default(), 0);
+        for timed in &recording.events {
+            let is_due = match &timed.event {
+                RecordedEvent::Ring { id, .. } => mem::replace(&mut ring, id) != id,
+                RecordedEvent::Keys { id, change } => {
+                    keys = Some(id);
+                    sample.apply(change);
+                    sample.keys.len() > 2 * drawn
+                }
+                RecordedEvent::Command { .. } | RecordedEvent::Answer { .. } => {
+                    sample.keys.len() <= FEW_KEYS || sample.keys.len().abs_diff(drawn) > drawn / 20
+                }
+                _ => false,
+            };
+            if is_due {
+                self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
+                drawn = sample.keys.len();
+            }
+        }
+        self.dots.extend(keys.map(|keys| format!("dots/{ring}/{keys}")));
+    }
+
+    /// Follows the key in focus as `web/src/model/cluster.ts` does.
+    fn add_walks(&mut self, recording: &Recording) {
+        let (mut ring, mut focus, mut named) = ("", None, Vec::new());
+        // The key in focus when the present command began, its number of requests, and the kinds of its marks.
+        let (mut earlier_focus, mut requests, mut marks) = (None, 0, Vec::new());
+        for event in recording.events.iter().map(|timed| &timed.event) {
+            let key = key_of(event);
+            match event {
+                RecordedEvent::Ring { id, .. } => ring = id,
+                RecordedEvent::Command { .. } => (earlier_focus, requests, marks) = (focus, 0, Vec::new()),
+                RecordedEvent::Mark { kind, .. } if marks.contains(kind) => {
+                    self.other_walks.extend(key.map(|key| format!("walk/{ring}/{key}")));
+                }
+                RecordedEvent::Mark { kind, .. } => {
+                    marks.push(*kind);
+                    focus = key.or(focus);
+                }
+                RecordedEvent::Start(start) if !start.sample => {
+                    requests += 1;
+                    focus = if requests <= SHOWN_REQUESTS { key } else { earlier_focus };
+                }
+                RecordedEvent::Focus { .. } => focus = key.or(focus),
+                _ => continue,
+            }
+            named.extend(focus);
+            self.shown_walks.extend(focus.map(|key| format!("walk/{ring}/{key}")));
+        }
+
+        named.dedup();
+        for ring in self.arcs.iter().filter_map(|name| name.strip_prefix("arcs/")) {
+            self.other_walks.extend(named.iter().rev().take(FEW_KEYS).rev().map(|key| format!("walk/{ring}/{key}")));
+        }
+    }
+}
+
+fn key_of(event: &RecordedEvent) -> Option<&ShortKey> {
+    match event {
+        RecordedEvent::Start(start) => Some(&start.key.0),
+        RecordedEvent::Focus { key } | RecordedEvent::Mark { key, .. } => key.as_ref().map(|key| &key.0),
+        _ => None,
+    }
+}
+
+/// Reads a key that is escaped as between double quotes at the prompt, except that a quote needs no escape.
+fn typed_key(text: &str) -> Option<Key> {
+    let quoted = format!("{}\"", text.replace('"', "\\x22"));
+    Key::new(escape::unquote(b'"', quoted.as_bytes())?.0).ok()
+}
+
+/// The values of the sliders. `read` and `write` are the numbers of replicas that a request waits for.
+#[derive(Debug, Serialize)]
+pub struct RingSettings {
+    vnodes: u16,
+    replicas: u8,
+    read: usize,
+    write: usize,
+}
+
+impl RingSettings {
+    /// Returns the settings that `cluster` would have with these.
+    pub fn of(cluster: &Cluster, vnodes: u16, replicas: u8) -> RingSettings {
+        let levels = cluster.config().levels;
+        let holders = cluster.world().ring_members().len().min(replicas.into());
+        RingSettings { vnodes, replicas, read: levels.read.need(holders), write: levels.write.need(holders) }
+    }
+}
+
+/// The ring as it would be with other settings.
+#[derive(Debug, Serialize)]
+pub struct Preview {
+    settings: RingSettings,
+    arcs: Arcs,
+    dots: String,
+    walk: Option<Walk>,
+    /// The number of copies that each node would hold.
+    copies: Vec<(Label, u64)>,
+}
+
+/// Draws the keys of `cluster` on a ring with other settings. The nodes keep their weights. Takes O(keys).
+pub fn preview(cluster: &Cluster, vnodes: u16, replicas: u8, key: Option<&str>) -> Preview {
+    let scale = f64::from(vnodes) / f64::from(cluster.config().vnodes);
+    let scaled = |member: &Member| {
+        let vnodes = (f64::from(member.vnodes) * scale).round() as u16;
+        Member { vnodes: vnodes.clamp(1, MAX_VNODES), ..member.clone() }
+    };
+    let members: Vec<Member> = cluster.world().ring_members().iter().map(scaled).collect();
+    let dial = Dial::new(&RingMember::all(&members, &members), replicas);
+
+    let keys = cluster.world().stored_keys().keys;
+    let copies = copies_by_node(&keys, &dial.ring, usize::MAX);
+    let copies_of = |member: &Member| (member.label.clone(), copies.get(&member.id).copied().unwrap_or(0));
+    Preview {
+        settings: RingSettings::of(cluster, vnodes, replicas),
+        arcs: dial.arcs(),
+        dots: dial.dots(&KeySample::of(&keys)),
+        walk: key.and_then(typed_key).map(|key| walk::draw(&dial, &key)),
+        copies: members.iter().map(copies_of).collect(),
+    }
+}
+
+/// Up to this number of keys, a saved page has a drawing after each command.
+const FEW_KEYS: usize = 100;
+/// The number of requests of one command that playback shows.
+const SHOWN_REQUESTS: usize = 3;

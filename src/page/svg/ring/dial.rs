@@ -1,0 +1,218 @@
+//! The ring itself: an arc and a bead for each token, and a dot for each key.
+
+use std::collections::BTreeMap;
+use std::f64::consts::TAU;
+
+use serde::Serialize;
+
+use super::drawing::{Drawing, arc, hue_class, line, polar, spread, turn};
+use crate::api::recording::{KeySample, Label, MAX_NAMED_KEYS, RingMember};
+use crate::api::summary::primary_shares;
+use crate::command::numbers::{grouped, percent};
+use crate::page::svg::short;
+use crate::ring::Ring;
+use crate::types::{Key, NodeId, Token};
+
+/// A ring that is being drawn.
+pub struct Dial {
+    pub ring: Ring,
+    /// Ascending.
+    pub(super) tokens: Vec<(Token, NodeId)>,
+    members: BTreeMap<NodeId, RingMember>,
+}
+
+/// The drawing of the ranges.
+#[derive(Debug, Serialize)]
+pub struct Arcs {
+    pub svg: String,
+    /// The part of the ring for which each node is the primary, such as `21.0 %`.
+    shares: Vec<(Label, String)>,
+}
+
+impl Dial {
+    pub fn new(members: &[RingMember], replicas: u8) -> Dial {
+        let ring = Ring::new(&Vec::from_iter(members.iter().map(|it| it.member.clone())), replicas);
+        let members = members.iter().map(|it| (it.member.id, it.clone())).collect();
+        Dial { tokens: ring.tokens().collect(), ring, members }
+    }
+
+    pub(super) fn name(&self, node: NodeId) -> &str {
+        self.members.get(&node).map_or("", |it| &it.member.label)
+    }
+
+    pub(super) fn hue(&self, node: NodeId) -> Option<u8> {
+        self.members.get(&node)?.hue
+    }
+
+    pub(super) fn primary(&self, token: Token) -> Option<NodeId> {
+        self.ring.owners(token).as_slice().first().copied()
+    }
+
+    /// Returns the turns between which the token at `index` is the primary. The first range begins below zero.
+    pub(super) fn range(&self, index: usize) -> (f64, f64) {
+        let count = self.tokens.len();
+        let from = turn(self.tokens[(index + count - 1) % count].0);
+        (if index == 0 { from - 1.0 } else { from }, turn(self.tokens[index].0))
+    }
+
+    pub(super) fn has_beads(&self) -> bool {
+        self.tokens.len() <= MAX_BEADS
+    }
+
+    /// Draws the ranges, and the beads if there are few tokens.
+    pub fn arcs(&self) -> Arcs {
+        let mut drawing = self.ranges();
+        if self.has_beads() {
+            let turns = Vec::from_iter(self.tokens.iter().map(|(token, _)| turn(*token)));
+            for ((token, node), place) in self.tokens.iter().zip(bead_places(&turns)) {
+                let cut = [RADIUS - WIDTH / 2.0, RADIUS + WIDTH / 2.0].map(|radius| polar(turn(*token), radius));
+                drawing.stroke("sheet", 1.5, &line(&cut));
+                bead_on_stalk(&mut drawing, (turn(*token), place), self.name(*node), self.hue(*node), false);
+            }
+        }
+        if self.tokens.len() > MAX_BEADS {
+            drawing.text((203.0, 196.0), "minor right dim", "an arc is a virtual node");
+        }
+        let shares =
+            primary_shares(&self.ring).into_iter().map(|(node, share)| (self.name(node).into(), percent(share)));
+        Arcs { svg: drawing.0, shares: shares.collect() }
+    }
+
+    /// Draws one path for each node, so that the page can raise it.
+    fn ranges(&self) -> Drawing {
+        let mut drawing = Drawing::default();
+        let is_grey = self.members.values().all(|member| member.hue.is_none());
+        if is_grey && self.tokens.len() > MAX_ARCS || self.tokens.is_empty() {
+            drawing.stroke("h0", WIDTH, &arc(0.0, 1.0, RADIUS));
+            return drawing;
+        }
+
+        let mut paths: BTreeMap<NodeId, String> = BTreeMap::new();
+        let mut add = |node, (from, to)| paths.entry(node).or_default().push_str(&arc(from, to, RADIUS));
+        if self.tokens.len() <= MAX_ARCS {
+            (0..self.tokens.len()).for_each(|index| add(self.tokens[index].1, self.range(index)));
+        } else {
+            // Each slice is thinner than a pixel, and gets the hue of its middle.
+            let slice = u64::MAX / MAX_ARCS as u64;
+            for first in (0..MAX_ARCS as u64).map(|nth| nth * slice) {
+                let Some(node) = self.primary(Token(first + slice / 2)) else { continue };
+                add(node, (turn(Token(first)), turn(Token(first + slice))));
+            }
+        }
+        for (node, data) in paths {
+            // Without hues, three shades of grey show most of the borders.
+            let shade =
+                if is_grey { ["h0", "h0 faint", "dim faint"][node.0 as usize % 3] } else { &hue_class(self.hue(node)) };
+            let class = format!(r#"class="stroke range {shade}""#);
+            drawing
+                .add(&format!(r#"<path {class} data-node="{}" stroke-width="{WIDTH}" d="{data}"/>"#, self.name(node)));
+        }
+        drawing
+    }
+
+    /// Draws each key in the hue of its primary. A few keys get their names.
+    pub fn dots(&self, KeySample { keys, zeros }: &KeySample) -> String {
+        let mut drawing = Drawing::default();
+        let has_names = keys.len() <= MAX_NAMED_KEYS;
+        let mut paths: BTreeMap<Option<u8>, String> = BTreeMap::new();
+        for token in keys.iter().map(Key::token) {
+            let hue = self.primary(token).and_then(|node| self.hue(node));
+            paths.entry(hue).or_default().push_str(&if has_names { dot_at(token, OUTER_DOTS) } else { dot(token) });
+        }
+        for (hue, data) in paths {
+            drawing.stroke(&format!("round keys {}", hue_class(hue)), dot_size(keys.len()), &data);
+        }
+
+        if has_names {
+            name_keys(&mut drawing, keys.iter());
+        }
+        if !keys.is_empty() {
+            dot_legend(&mut drawing, *zeros);
+        }
+        drawing.0
+    }
+}
+
+/// Writes names along the ring, in two lanes. A name that has no room is left out.
+fn name_keys<'a>(drawing: &mut Drawing, keys: impl Iterator<Item = &'a Key>) {
+    // The radius of each name, its turn, and half its length.
+    let mut taken: Vec<(f64, f64, f64)> = Vec::new();
+    for key in keys {
+        let (name, at) = (short(key.bytes(), 12), turn(key.token()));
+        let half = (4.0 * name.chars().count() as f64 + 4.0) / (TAU * INNER_DOTS);
+        let overlaps =
+            |(_, other, other_half): &(f64, f64, f64)| 0.5 - ((at - other).abs() - 0.5).abs() < half + other_half;
+        let is_free = |radius: &f64| !taken.iter().any(|name| name.0 == *radius && overlaps(name));
+        let Some(radius) = [OUTER_DOTS - 14.0, OUTER_DOTS - 29.0].into_iter().find(is_free) else { continue };
+        taken.push((radius, at, half));
+
+        // In the lower half the text would stand on its head.
+        let (angle, y) = if (0.25..0.75).contains(&at) { (at - 0.5, radius) } else { (at, -radius) };
+        drawing.add(&format!(r#"<g transform="rotate({:.1})">"#, 360.0 * angle));
+        drawing.text((0.0, y), "minor centred dim", &name);
+        drawing.add("</g>");
+    }
+}
+
+/// Says in a corner how many keys a dot stands for.
+pub(super) fn dot_legend(drawing: &mut Drawing, zeros: u32) {
+    let text = if zeros == 0 { "a dot is a key".to_owned() } else { format!("1 dot for {} keys", grouped(1 << zeros)) };
+    drawing.text((-203.0, 196.0), "minor dim", &text);
+}
+
+/// Returns the data of a key's dot. Other bits of its token decide how far it is from the centre, so that dots spread.
+pub(super) fn dot(token: Token) -> String {
+    dot_at(token, INNER_DOTS + (OUTER_DOTS - INNER_DOTS) * f64::from((token.0 >> 24) as u8) / 255.0)
+}
+
+fn dot_at(token: Token, radius: f64) -> String {
+    line(&[polar(turn(token), radius)]) + "h0"
+}
+
+pub(super) fn dot_size(dots: usize) -> f64 {
+    match dots {
+        ..=MAX_NAMED_KEYS => 8.0,
+        _ if dots <= 300 => 5.5,
+        _ => 3.6,
+    }
+}
+
+/// Returns the turns of the beads for tokens at ascending `turns`. Crowded beads move apart, and keep their order.
+pub(super) fn bead_places(turns: &[f64]) -> Vec<f64> {
+    // The circle is cut open in its widest gap.
+    let gap_before = |index: &usize| (turns[*index] - turns[(index + turns.len() - 1) % turns.len()]).rem_euclid(1.0);
+    let Some(first) = (0..turns.len()).max_by(|a, b| gap_before(a).total_cmp(&gap_before(b))) else {
+        return Vec::new();
+    };
+    let opened: Vec<f64> = turns[first..].iter().copied().chain(turns[..first].iter().map(|turn| turn + 1.0)).collect();
+
+    let gap = BEAD_GAP / (TAU * BEAD_ORBIT);
+    let cut = (opened[0] + opened[opened.len() - 1] - 1.0) / 2.0;
+    let mut places = spread(&opened, gap, cut + gap / 2.0, cut + 1.0 - gap / 2.0);
+    places.rotate_right(first);
+    places
+}
+
+/// Draws the bead of a token. The two turns are those of the token and of the bead.
+pub(super) fn bead_on_stalk(
+    drawing: &mut Drawing,
+    (token, place): (f64, f64),
+    node: &str,
+    hue: Option<u8>,
+    is_hollow: bool,
+) {
+    let edge = RADIUS + WIDTH / 2.0;
+    let stalk = [polar(token, edge), polar(token, edge + 3.0), polar(place, BEAD_ORBIT - 8.0)];
+    drawing.stroke(&hue_class(hue), 1.5, &line(&stalk));
+    drawing.bead(polar(place, BEAD_ORBIT), node, hue, is_hollow);
+}
+
+pub(super) const RADIUS: f64 = 156.0;
+pub(super) const WIDTH: f64 = 16.0;
+pub(super) const BEAD_ORBIT: f64 = 186.0;
+/// The least distance between the centres of two beads. Their labels need it.
+pub(super) const BEAD_GAP: f64 = 30.0;
+pub(super) const MAX_BEADS: usize = 24;
+pub(super) const MAX_ARCS: usize = 2_048;
+const INNER_DOTS: f64 = 104.0;
+const OUTER_DOTS: f64 = 135.0;

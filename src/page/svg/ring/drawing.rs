@@ -1,0 +1,126 @@
+//! Shapes and text. A place on the ring is a *turn*: the share of the circle, clockwise from the top.
+
+use std::f64::consts::TAU;
+
+use crate::page::svg::{Point, xml};
+use crate::types::Token;
+
+/// Elements of SVG. Colours and sizes of text are classes of `ring.css`.
+#[derive(Default)]
+pub struct Drawing(pub String);
+
+impl Drawing {
+    pub fn add(&mut self, elements: &str) {
+        self.0.push_str(elements);
+    }
+
+    pub fn text(&mut self, (x, y): Point, class: &str, text: &str) {
+        self.add(&format!(r#"<text x="{x:.1}" y="{y:.1}" dy=".35em" class="{class}">{}</text>"#, xml(text)));
+    }
+
+    /// Draws the line of a path's `data`, unless that is empty.
+    pub fn stroke(&mut self, class: &str, width: f64, data: &str) {
+        if !data.is_empty() {
+            self.add(&format!(r#"<path class="stroke {class}" stroke-width="{width}" d="{data}"/>"#));
+        }
+    }
+
+    pub fn polygon(&mut self, class: &str, corners: &[Point]) {
+        self.add(&format!(r#"<path class="fill {class}" d="{}z"/>"#, line(corners)));
+    }
+
+    pub fn circle(&mut self, (x, y): Point, radius: f64, class: &str) {
+        self.add(&format!(r#"<circle cx="{x:.1}" cy="{y:.1}" r="{radius}" class="{class}" stroke-width="1.5"/>"#));
+    }
+
+    pub fn rectangle(&mut self, (x, y): Point, (width, height): Point, radius: f64, class: &str) {
+        let size = format!(r#"width="{width:.1}" height="{height:.1}" rx="{radius}""#);
+        self.add(&format!(r#"<rect x="{x:.1}" y="{y:.1}" {size} class="{class}"/>"#));
+    }
+
+    /// Draws the disc that stands for a node or for one of its tokens: its hue, with its number.
+    pub fn bead(&mut self, at: Point, node: &str, hue: Option<u8>, is_hollow: bool) {
+        let hue = hue_class(hue);
+        let (disc, ink) = if is_hollow { ("outline", "ink".to_owned()) } else { ("fill", format!("on-{hue}")) };
+        self.circle(at, BEAD_RADIUS, &format!("{disc} {hue}"));
+        let size = if initials(node).len() > 2 { "tiny" } else { "minor" };
+        self.text(at, &format!("{size} bold centred {ink}"), initials(node));
+    }
+
+    /// Draws the diamond that stands for the key in focus.
+    pub fn diamond(&mut self, (x, y): Point) {
+        self.polygon("ink", &[(x, y - 7.0), (x + 7.0, y), (x, y + 7.0), (x - 7.0, y)]);
+    }
+}
+
+pub fn hue_class(hue: Option<u8>) -> String {
+    format!("h{}", hue.unwrap_or(0))
+}
+
+/// Returns the number at the end of a node's name, or its first letters.
+fn initials(name: &str) -> &str {
+    match name.bytes().rev().take(3).take_while(u8::is_ascii_digit).count() {
+        0 => name.get(..2).unwrap_or(name),
+        digits => &name[name.len() - digits..],
+    }
+}
+
+/// Returns the turn of a token, or the length of so many tokens.
+pub fn turn(token: Token) -> f64 {
+    token.0 as f64 / u64::MAX as f64
+}
+
+pub fn polar(turn: f64, radius: f64) -> Point {
+    let (sin, cos) = libm::sincos(turn * TAU);
+    (radius * sin, -radius * cos)
+}
+
+/// Returns the data of a path through `points`.
+pub fn line(points: &[Point]) -> String {
+    format!("M{}", Vec::from_iter(points.iter().map(|(x, y)| format!("{x:.1} {y:.1}"))).join(" "))
+}
+
+/// Returns the data of a path that goes clockwise from one turn to a larger one.
+pub fn arc(from: f64, to: f64, radius: f64) -> String {
+    // A short arc looks straight. One arc of SVG cannot be a whole circle, so a long one has parts.
+    if to - from < 0.01 {
+        return line(&[polar(from, radius), polar(to, radius)]);
+    }
+    let parts = ((to - from) * 4.0).ceil();
+    let part = |nth| {
+        let (x, y) = polar(from + (to - from) * f64::from(nth) / parts, radius);
+        format!("A{radius} {radius} 0 0 1 {x:.1} {y:.1}")
+    };
+    line(&[polar(from, radius)]) + &String::from_iter((1..=parts as u8).map(part))
+}
+
+/// Moves ascending `places` as little as possible, so that they are `gap` apart and between `low` and `high`.
+///
+/// Without the gaps, the places only have to ascend. So runs that descend are replaced with their mean (pool adjacent
+/// violators: Ayer et al., 1955).
+pub fn spread(places: &[f64], gap: f64, low: f64, high: f64) -> Vec<f64> {
+    // The sum and the length of each run.
+    let mut runs: Vec<(f64, usize)> = Vec::new();
+    let mean = |(sum, length): (f64, usize)| sum / length as f64;
+    for (nth, place) in places.iter().enumerate() {
+        let mut run = (place - gap * nth as f64, 1);
+        while let Some((sum, length)) = runs.pop_if(|before| mean(*before) > mean(run)) {
+            run = (run.0 + sum, run.1 + length);
+        }
+        runs.push(run);
+    }
+
+    let highest = high - gap * places.len().saturating_sub(1) as f64;
+    let means = runs.into_iter().flat_map(|run| std::iter::repeat_n(mean(run).min(highest).max(low), run.1));
+    means.enumerate().map(|(nth, mean)| mean + gap * nth as f64).collect()
+}
+
+/// Lists names as in a sentence: `a, b and c`.
+pub fn listed(names: &[&str]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+pub const BEAD_RADIUS: f64 = 11.0;

@@ -1,0 +1,144 @@
+//! Whole files. They have a white sheet of their own, so they can be read on any background.
+
+use super::dial::Dial;
+use super::drawing::{Drawing, hue_class, listed};
+use super::movement::panels;
+use super::walk::{self, ordinal};
+use crate::api::NodeReport;
+use crate::api::recording::{KeySample, RecordedEvent, Recording, RingMember};
+use crate::cluster::Cluster;
+use crate::command::numbers::counted;
+use crate::page::svg::{Point, short, xml};
+use crate::types::Key;
+
+/// Draws the ring, and a card for each node. With a key, it also shows the walk, and the value on each replica.
+pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
+    let world = cluster.world();
+    let members = RingMember::all(world.ring_members(), world.ring_members());
+    let dial = Dial::new(&members, cluster.config().replicas);
+    let key = key.and_then(|key| Key::new(key).ok()).filter(|_| !members.is_empty());
+    let walk = key.as_ref().map(|key| walk::draw(&dial, key));
+    let replicas = walk.as_ref().map_or(&[][..], |walk| &walk.replicas);
+
+    let size =
+        format!("{}, {}", counted(members.len() as u64, "node"), counted(dial.tokens.len() as u64, "virtual node"));
+    let rule = "A key belongs to the next different nodes clockwise.";
+    let (title, subtitle) = match &key {
+        Some(key) => {
+            let names = listed(&Vec::from_iter(replicas.iter().map(|(name, _)| name.as_str())));
+            (format!("{} belongs on {names}", short(key.bytes(), 20)), format!("{size}. {rule}"))
+        }
+        None => (size, rule.to_owned()),
+    };
+
+    let mut drawing = Drawing::default();
+    heading(&mut drawing, 0.0, &title, &subtitle);
+    let dots = dial.dots(&KeySample::of(&world.stored_keys().keys));
+    let layers = [&*dial.arcs().svg, &dots, walk.as_ref().map_or("", |walk| &walk.svg)];
+    place(&mut drawing, (250.0, 305.0), 1.0, &layers.concat());
+
+    let nodes = cluster.nodes();
+    let most = nodes.iter().map(|node| node.keys).max().unwrap_or(0).max(1);
+    let mut y = 100.0;
+    let mut hidden = 0;
+    for RingMember { member, hue } in &members {
+        let rank = replicas.iter().position(|(name, _)| *name == *member.label);
+        let Some(node) = nodes.iter().find(|node| node.id == *member.label) else { continue };
+        if members.len() > MAX_CARDS && rank.is_none() {
+            hidden += 1;
+            continue;
+        }
+        let value = key.as_ref().and_then(|key| cluster.peek(&node.id, key.bytes()).flatten());
+        let card = card(node, rank.map(|rank| replicas[rank].1).or(*hue), rank, value.as_deref(), most);
+        place(&mut drawing, (500.0, y), 1.0, &card.0);
+        y += 62.0;
+    }
+    if hidden > 0 {
+        let others = if replicas.is_empty() { "node" } else { "other node" };
+        drawing.text((500.0, y + 14.0), "dim", &format!("{} without a card", counted(hidden, others)));
+    }
+    sheet((840.0, f64::max(530.0, y + 20.0)), &title, &drawing)
+}
+
+/// Draws a node with its number of copies; `most` of them fill the bar.
+fn card(node: &NodeReport, hue: Option<u8>, rank: Option<usize>, value: Option<&[u8]>, most: u64) -> Drawing {
+    let mut card = Drawing::default();
+    card.rectangle((0.0, 0.0), (310.0, 54.0), 8.0, if rank.is_some() { "outline ink" } else { "outline rule" });
+    card.bead((20.0, 18.0), &node.id, hue, false);
+    card.text((38.0, 18.0), "bold ink", &short(node.id.as_bytes(), 13));
+    if let Some(rank) = rank {
+        card.text((165.0, 18.0), "minor bold ink", &ordinal(rank));
+    }
+    if let Some(value) = value {
+        let text = short(value, 10);
+        let width = 20.0 + 8.5 * text.chars().count() as f64;
+        card.rectangle((302.0 - width, 7.0), (width, 22.0), 11.0, "fill ink");
+        card.text((302.0 - width / 2.0, 18.0), "bold centred sheet", &text);
+    }
+
+    if node.state == "up" {
+        let length = 170.0 * node.keys as f64 / most as f64;
+        card.rectangle((10.0, 37.0), (length, 7.0), 3.5, &format!("fill {}", hue_class(hue)));
+        card.text((18.0 + length, 41.0), "minor dim", &counted(node.keys, "copy"));
+    } else {
+        card.text((10.0, 41.0), "minor bold fault", node.state);
+    }
+    card
+}
+
+/// Draws the last join or removal of a recording, beside `hash mod N`. Returns `None` if it had only a few keys.
+pub fn last_movement(recording: &Recording) -> Option<String> {
+    let events = recording.events.iter().rev().map(|timed| &timed.event);
+    // This mark is the start of a change.
+    let mut last_change = events.take_while(|event| !matches!(event, RecordedEvent::Mark { kind: "ring", .. }));
+    let panels = last_change.find_map(|event| match event {
+        RecordedEvent::Moved { movement, .. } => Some(panels(movement)),
+        _ => None,
+    })?;
+
+    let mut drawing = Drawing::default();
+    let height = 490.0 + panels[0].size.1;
+    for (nth, panel) in panels.iter().enumerate() {
+        let left = PANEL_WIDTH * nth as f64;
+        heading(&mut drawing, left, &panel.title, &panel.subtitle);
+        place(&mut drawing, (left + PANEL_WIDTH / 2.0, 270.0), 0.9, &panel.dial);
+        place(&mut drawing, (left + (PANEL_WIDTH - panel.size.0) / 2.0 + 15.0, 470.0), 1.0, &panel.flow);
+        if nth > 0 {
+            drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
+        }
+    }
+    Some(sheet((PANEL_WIDTH * panels.len() as f64, height), &panels[0].title, &drawing))
+}
+
+fn heading(drawing: &mut Drawing, left: f64, title: &str, subtitle: &str) {
+    // A long line gets smaller letters, since SVG cannot break it.
+    let scale = |text: &str, most: f64| (most / text.chars().count() as f64).min(1.0);
+    for (y, class, text, most) in [(34.0, "major bold ink", title, 37.0), (60.0, "dim", subtitle, 62.0)] {
+        let mut line = Drawing::default();
+        line.text((0.0, 0.0), class, text);
+        place(drawing, (left + 24.0, y), scale(text, most), &line.0);
+    }
+}
+
+fn place(drawing: &mut Drawing, (x, y): Point, scale: f64, elements: &str) {
+    drawing.add(&format!("<g transform=\"translate({x} {y}) scale({scale:.2})\">{elements}</g>\n"));
+}
+
+fn sheet((width, height): Point, title: &str, Drawing(elements): &Drawing) -> String {
+    format!(
+        r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" role="img" class="figure">
+<title>{}</title>
+<style>
+{}</style>
+<rect width="100%" height="100%" rx="12" class="fill sheet"/>
+{elements}</svg>
+"#,
+        xml(title),
+        // A checkout on Windows may have changed the ends of its lines.
+        include_str!("ring.css").replace('\r', "")
+    )
+}
+
+/// With more nodes, only the replicas of the key get a card.
+const MAX_CARDS: usize = 12;
+const PANEL_WIDTH: f64 = 540.0;

@@ -1,0 +1,175 @@
+//! The nodes of a ring change as cards, with a ribbon for the keys that move from one to another.
+
+use std::collections::BTreeMap;
+
+use super::drawing::{Drawing, hue_class};
+use crate::command::numbers::{counted, grouped};
+use crate::page::svg::short;
+use crate::types::NodeId;
+
+/// A node, or a group of nodes.
+pub struct Card {
+    pub name: String,
+    pub hue: Option<u8>,
+    pub is_node: bool,
+    /// True if it joins or leaves.
+    pub is_changed: bool,
+}
+
+/// The keys of each card, under one placement.
+pub struct Flow<'a> {
+    cards: &'a [Card],
+    stayed: Vec<u64>,
+    /// The keys that move from one card to another, or within a group.
+    ribbons: BTreeMap<(usize, usize), u64>,
+}
+
+impl<'a> Flow<'a> {
+    /// `pairs` has the number of keys for each old and new primary.
+    pub fn new(
+        cards: &'a [Card],
+        card_of: &BTreeMap<NodeId, usize>,
+        pairs: &BTreeMap<(NodeId, NodeId), u64>,
+    ) -> Flow<'a> {
+        let mut flow = Flow { cards, stayed: vec![0; cards.len()], ribbons: BTreeMap::new() };
+        for ((old, new), keys) in pairs {
+            let Some((from, to)) = card_of.get(old).zip(card_of.get(new)) else { continue };
+            *if old == new { &mut flow.stayed[*from] } else { flow.ribbons.entry((*from, *to)).or_default() } += keys;
+        }
+        flow
+    }
+
+    pub fn moved(&self) -> u64 {
+        self.ribbons.values().sum()
+    }
+
+    pub fn keys(&self) -> u64 {
+        self.moved() + self.stayed.iter().sum::<u64>()
+    }
+
+    pub fn size(&self) -> (f64, f64) {
+        (CARD_WIDTH + TIP + MAX_BULGE + 50.0, PITCH * self.cards.len() as f64)
+    }
+
+    /// Returns the numbers of keys that leave a card and that reach it.
+    fn traffic(&self, card: usize) -> (u64, u64) {
+        let sum = |end: fn(&(usize, usize)) -> usize| {
+            self.ribbons.iter().filter(|(pair, _)| end(pair) == card).map(|(_, keys)| keys).sum()
+        };
+        (sum(|pair| pair.0), sum(|pair| pair.1))
+    }
+
+    /// Draws the cards and the ribbons, at a scale that fits `all` flows. With one replica, primaries are just keys.
+    pub fn draw(&self, all: &[Flow], has_one_replica: bool) -> Drawing {
+        let most = |keys: fn(u64, (u64, u64)) -> u64| {
+            let cards = all.iter().flat_map(|flow| (0..flow.cards.len()).map(move |card| (flow, card)));
+            cards.map(|(flow, card)| keys(flow.stayed[card], flow.traffic(card))).max().unwrap_or(0).max(1) as f64
+        };
+        let mut drawing = Drawing::default();
+        self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / most(|_, (gone, come)| gone + come));
+        // The bars get the room that the longest counts leave.
+        let fullest = most(|stayed, (gone, come)| stayed + gone.max(come));
+        let bar_scale = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
+        for card in 0..self.cards.len() {
+            self.draw_card(&mut drawing, card, bar_scale, if has_one_replica { "keys" } else { "primaries" });
+        }
+        drawing
+    }
+
+    fn draw_card(&self, drawing: &mut Drawing, index: usize, scale: f64, unit: &str) {
+        let Card { name, hue, is_node, is_changed } = &self.cards[index];
+        let (stayed, (gone, come)) = (self.stayed[index], self.traffic(index));
+        let top = middle(index) - CARD_HEIGHT / 2.0;
+        drawing.add(&if *is_node { format!(r#"<g data-node="{name}">"#) } else { "<g>".to_owned() });
+        let border = if *is_changed { "outline ink" } else { "outline rule" };
+        drawing.rectangle((1.0, top), (CARD_WIDTH - 1.0, CARD_HEIGHT), 8.0, border);
+        drawing.bead((19.0, top + 18.0), if *is_node { name } else { "" }, *hue, false);
+        drawing.text((36.0, top + 18.0), "bold ink", &short(name.as_bytes(), 13));
+        let counts = format!("{} → {}", grouped(stayed + gone), grouped(stayed + come));
+        drawing.text((CARD_WIDTH - 9.0, top + 41.0), "bold right ink counts", &counts);
+        drawing.text((CARD_WIDTH - 9.0, top + 18.0), "minor right dim", unit);
+
+        // The upper bar is the time before. Its hollow part leaves, and the coloured part of the lower bar arrives.
+        let kept = stayed as f64 * scale;
+        for (y, keys, class) in
+            [(34.0, gone, "outline dim".to_owned()), (43.0, come, format!("fill grows {}", hue_class(*hue)))]
+        {
+            drawing.rectangle((10.0, top + y), (kept, 6.0), 0.0, "fill h0");
+            if keys > 0 {
+                drawing.rectangle((10.0 + kept, top + y), (keys as f64 * scale, 6.0), 0.0, &class);
+            }
+        }
+        drawing.add("</g>");
+    }
+
+    /// Returns the heights at which each ribbon begins and ends. At a card they are stacked so that few cross.
+    fn ends(&self, scale: f64) -> BTreeMap<(usize, usize), [f64; 2]> {
+        let mut ends: BTreeMap<(usize, usize), [f64; 2]> = BTreeMap::new();
+        for card in 0..self.cards.len() {
+            let own = self
+                .ribbons
+                .iter()
+                .flat_map(|(&(from, to), keys)| [(from, to, 0), (to, from, 1)].map(|end| (end, (from, to), *keys)));
+            let mut own: Vec<_> = own.filter(|((at, ..), ..)| *at == card).collect();
+            // First those to the cards above, the nearest at the top. The two ribbons of a pair lie inside each other.
+            own.sort_by_key(|&((_, other, end), ..)| (other > card, usize::MAX - other, end));
+
+            let (gone, come) = self.traffic(card);
+            let mut y = middle(card) - (gone + come) as f64 * scale / 2.0;
+            for ((.., end), pair, keys) in own {
+                ends.entry(pair).or_default()[end] = y + keys as f64 * scale / 2.0;
+                y += keys as f64 * scale;
+            }
+        }
+        ends
+    }
+
+    /// Draws each ribbon in the hue of its receiver. Its width is its number of keys times `scale`.
+    fn draw_ribbons(&self, drawing: &mut Drawing, scale: f64) {
+        let mut labels = Drawing::default();
+        let tallest = PITCH * (self.cards.len() - 1).max(2) as f64;
+        for (pair @ (from, to), [start, end]) in self.ends(scale) {
+            let keys = self.ribbons[&pair];
+            let width = (keys as f64 * scale * 10.0).round().max(8.0) / 10.0;
+            let height = (end - start).abs();
+            let bulge = (MAX_BULGE * (height / tallest).min(1.0)).max(height.min(24.0) / 2.0);
+            let (edge, x, sweep) = (CARD_WIDTH, CARD_WIDTH + TIP, u8::from(end > start));
+            let data = format!("M{edge} {start:.1}H{x}A{bulge:.1} {:.1} 0 0 {sweep} {x} {end:.1}", height / 2.0);
+
+            let (giver, taker) = (&self.cards[from], &self.cards[to]);
+            drawing.add(&format!(r#"<g class="{}">"#, hue_class(taker.hue)));
+            drawing.add(&format!("<title>{} → {}: {}</title>", giver.name, taker.name, counted(keys, "key")));
+            drawing.add(&format!(r#"<path class="stroke ribbon" pathLength="1" stroke-width="{width}" d="{data}"/>"#));
+            let half = (width / 2.0).max(2.5);
+            drawing.polygon("tip", &[(edge, end), (x + 0.3, end - half), (x + 0.3, end + half)]);
+            // The page sends these dots along the ribbon. Here they have arrived, and cannot be seen.
+            let dots = (width / 1.5).ceil() as usize;
+            let dashes = format!("0 {:.3} ", 0.6 / dots as f64).repeat(dots) + "0 9";
+            let style = format!(r#"stroke-width="7" stroke-dasharray="{dashes}" opacity="0""#);
+            drawing.add(&format!(r#"<path class="stroke round travels" pathLength="1" {style} d="{data}"/></g>"#));
+
+            if self.ribbons.len() < self.cards.len() {
+                labels.text(
+                    (x + bulge + width / 2.0 + 3.0, (start + end) / 2.0),
+                    "minor bold halo ink",
+                    &grouped(keys),
+                );
+            }
+        }
+        drawing.add(&labels.0);
+    }
+}
+
+/// Returns the height of the middle of a card.
+fn middle(card: usize) -> f64 {
+    PITCH * (card as f64 + 0.5)
+}
+
+const CARD_WIDTH: f64 = 250.0;
+const CARD_HEIGHT: f64 = 56.0;
+/// The distance from one card to the next.
+const PITCH: f64 = 64.0;
+/// The length of the tip of a ribbon.
+const TIP: f64 = 10.0;
+/// The distance from the cards to the middle of the longest ribbon.
+const MAX_BULGE: f64 = 110.0;

@@ -1,0 +1,198 @@
+//! A join or a removal: the keys that get a new primary on the ring, and beside them those under `hash mod N`.
+//!
+//! All dots, bars and ribbons count primaries. Copies would hide the difference: when a fourth node joins three that
+//! hold all keys, it gets three quarters of the keys under any placement.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::dial::{Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size};
+use super::drawing::{Drawing, arc, hue_class, listed, turn};
+use super::flow::{Card, Flow};
+use crate::api::recording::{Movement, RingMember};
+use crate::command::numbers::{counted, grouped, percent};
+use crate::types::NodeId;
+
+/// The picture of a change under one placement.
+#[derive(Debug, Serialize)]
+pub struct Panel {
+    pub title: String,
+    pub subtitle: String,
+    /// The drawing of the ring.
+    pub dial: String,
+    /// The drawing of the nodes with the ribbons between them, and its size.
+    pub flow: String,
+    pub size: (f64, f64),
+}
+
+/// Draws the change on the ring, and then under `hash mod N` if the comparison says anything.
+pub fn panels(movement: &Movement) -> Vec<Panel> {
+    let change = Change::of(movement);
+    let primaries = &movement.primaries;
+    let (cards, card_of) = change.cards();
+    let flows = [&primaries.on_ring, &primaries.by_modulo].map(|pairs| Flow::new(&cards, &card_of, pairs));
+    let flows = &flows[..1 + usize::from(movement.is_comparable)];
+
+    let panel = |(nth, flow): (usize, &Flow)| {
+        let (title, subtitle) = if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
+        let mut dial = if nth == 0 { change.ranges() } else { Drawing::default() };
+        if nth == 1 {
+            dial.stroke("rule", 1.5, &arc(0.0, 1.0, RADIUS));
+        }
+        change.dots(&mut dial, nth);
+        dial.text((0.0, -10.0), "huge bold centred ink", &percent(flow.moved() as f64 / flow.keys() as f64));
+        let what = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
+        dial.text((0.0, 28.0), "centred dim", what);
+        Panel { title, subtitle, dial: dial.0, flow: flow.draw(flows, movement.replicas == 1).0, size: flow.size() }
+    };
+    flows.iter().enumerate().map(panel).collect()
+}
+
+struct Change<'a> {
+    movement: &'a Movement,
+    is_join: bool,
+    /// The members of the larger ring, in the order of their numbers.
+    everyone: Vec<&'a RingMember>,
+    /// Those that join or leave.
+    changed: Vec<&'a RingMember>,
+}
+
+impl Change<'_> {
+    fn of(movement: &Movement) -> Change<'_> {
+        let Movement { before, after, .. } = movement;
+        let is_join = after.len() > before.len();
+        let (smaller, larger) = if is_join { (before, after) } else { (after, before) };
+        let mut everyone: Vec<&RingMember> = larger.iter().collect();
+        everyone.sort_by_key(|it| it.member.id);
+        let changed = everyone.iter().copied().filter(|it| !smaller.contains(it)).collect();
+        Change { movement, is_join, everyone, changed }
+    }
+
+    fn has_changed(&self, node: NodeId) -> bool {
+        self.changed.iter().any(|it| it.member.id == node)
+    }
+
+    /// In a large cluster, the nodes that join or leave share one hue, and all others another.
+    fn hue(&self, node: NodeId) -> Option<u8> {
+        let own = self.everyone.iter().find(|it| it.member.id == node)?.hue;
+        own.or(Some(if self.has_changed(node) { 5 } else { 1 }))
+    }
+
+    /// Returns a card for each node, or in a large cluster for each of those two groups; and the card of each node.
+    fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
+        let is_large = self.everyone.iter().all(|it| it.hue.is_none());
+        let groups: Vec<Vec<&RingMember>> = if is_large {
+            let others = self.everyone.iter().copied().filter(|it| !self.has_changed(it.member.id));
+            vec![others.collect(), self.changed.clone()]
+        } else {
+            self.everyone.iter().map(|it| vec![*it]).collect()
+        };
+
+        let card = |group: &Vec<&RingMember>| {
+            let first = &group[0].member;
+            let is_changed = self.has_changed(first.id);
+            let name = match (group.len(), is_changed) {
+                (1, _) => first.label.to_string(),
+                (count, true) => format!("{count} nodes"),
+                (count, false) => format!("{count} others"),
+            };
+            Card { name, hue: self.hue(first.id), is_node: group.len() == 1, is_changed }
+        };
+        let card_of =
+            groups.iter().enumerate().flat_map(|(nth, group)| group.iter().map(move |it| (it.member.id, nth)));
+        (groups.iter().map(card).collect(), card_of.collect())
+    }
+
+    fn on_ring(&self, flow: &Flow) -> (String, String) {
+        let names = Vec::from_iter(self.changed.iter().map(|it| &*it.member.label));
+        let who = if names.len() <= 3 { listed(&names) } else { format!("{} nodes", names.len()) };
+        let (verb, direction) = match (self.is_join, names.len()) {
+            (true, _) => ("joins", "to"),
+            (false, 1) => ("leaves", "from"),
+            (false, _) => ("leave", "from"),
+        };
+        let Movement { replicas, copies: (copied, copies), .. } = *self.movement;
+        let what = match (replicas == 1, flow.moved() == 1) {
+            (true, true) => "moves",
+            (true, false) => "move",
+            (false, true) => "gets a new primary",
+            (false, false) => "get a new primary",
+        };
+        let title = format!("{who} {verb}: {} of {} {what}", grouped(flow.moved()), counted(flow.keys(), "key"));
+
+        let mut subtitle = format!("On the ring, keys move only {direction} {who}.");
+        if replicas > 1 {
+            subtitle += &format!(" Of {}, {} moved.", counted(copies, "copy"), grouped(copied));
+        }
+        if self.movement.lost_keys > 0 {
+            subtitle = format!("Lost with {who}: the newest version of {}.", counted(self.movement.lost_keys, "key"));
+        }
+        (title, subtitle)
+    }
+
+    fn by_modulo(&self, flow: &Flow) -> (String, String) {
+        let [before, after] = [&self.movement.before, &self.movement.after].map(Vec::len);
+        let title = format!("With hash mod N: {} of {}", grouped(flow.moved()), counted(flow.keys(), "key"));
+        (title, format!("From mod {before} to mod {after}, keys also move between the other nodes."))
+    }
+
+    /// Draws a grey ring. The ranges with a new primary stand out, above a stripe of the old one.
+    fn ranges(&self) -> Drawing {
+        let [old, new] = [&self.movement.before, &self.movement.after].map(|members| Dial::new(members, 1));
+        let larger = if self.is_join { &new } else { &old };
+        let mut drawing = Drawing::default();
+        drawing.stroke("h0 faint", WIDTH, &arc(0.0, 1.0, RADIUS));
+
+        let indices: Vec<usize> =
+            (0..larger.tokens.len()).filter(|at| self.has_changed(larger.tokens[*at].1)).collect();
+        // By hue, the paths of the stripes and of the raised arcs.
+        let mut paths: [BTreeMap<Option<u8>, String>; 2] = Default::default();
+        for index in indices.iter().step_by(indices.len().div_ceil(MAX_ARCS).max(1)) {
+            let (from, to) = larger.range(*index);
+            // A range that is thinner than a line would not be seen.
+            let from = from.min(to - 0.0006);
+            for ((dial, radius), paths) in [(&old, RADIUS - 6.0), (&new, RADIUS + 4.0)].into_iter().zip(&mut paths) {
+                let hue = dial.primary(larger.tokens[*index].0).and_then(|node| self.hue(node));
+                paths.entry(hue).or_default().push_str(&arc(from, to, radius));
+            }
+        }
+        for (paths, (class, width)) in paths.iter().zip([("", 4.0), ("rises ", WIDTH - 2.0)]) {
+            for (hue, data) in paths {
+                drawing.stroke(&format!("{class}{}", hue_class(*hue)), width, data);
+            }
+        }
+
+        if indices.len() <= MAX_BEADS {
+            let turns = Vec::from_iter(indices.iter().map(|index| turn(larger.tokens[*index].0)));
+            for ((index, token), place) in indices.iter().zip(&turns).zip(bead_places(&turns)) {
+                let node = larger.tokens[*index].1;
+                bead_on_stalk(&mut drawing, (*token, place), larger.name(node), self.hue(node), !self.is_join);
+            }
+        }
+        drawing
+    }
+
+    /// Draws the keys under one `placement`: grey if they stay, and else in the hue of their new primary.
+    fn dots(&self, drawing: &mut Drawing, placement: usize) {
+        let Movement { dots, zeros, .. } = self.movement;
+        let mut staying = String::new();
+        let mut moving: BTreeMap<[Option<u8>; 2], String> = BTreeMap::new();
+        for (token, primaries) in dots {
+            let (old, new) = primaries[placement];
+            let path =
+                if old == new { &mut staying } else { moving.entry([self.hue(old), self.hue(new)]).or_default() };
+            path.push_str(&dot(*token));
+        }
+
+        drawing.stroke("round keys h0", dot_size(dots.len()) - 0.6, &staying);
+        for ([old, new], data) in moving {
+            // Until the keys have arrived, the page gives them the hue of the group.
+            drawing.add(&format!(r#"<g class="{}">"#, hue_class(old)));
+            drawing.stroke(&format!("round keys moves {}", hue_class(new)), dot_size(dots.len()) + 0.9, &data);
+            drawing.add("</g>");
+        }
+        dot_legend(drawing, *zeros);
+        drawing.text((203.0, 196.0), "minor right dim", "grey keys stay");
+    }
+}

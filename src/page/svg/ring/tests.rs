@@ -1,0 +1,70 @@
+use proptest::prelude::*;
+
+use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, bead_places};
+use super::drawing::spread;
+use super::walk;
+use crate::api::recording::{KeySample, RingMember};
+use crate::ring::Member;
+use crate::types::{Key, NodeId};
+
+fn members(nodes: impl IntoIterator<Item = (u32, u16)>) -> Vec<RingMember> {
+    let member = |(id, vnodes)| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes };
+    let members = Vec::from_iter(nodes.into_iter().map(member));
+    RingMember::all(&members, &members)
+}
+
+fn keys(count: usize) -> Vec<Key> {
+    (0..count).map(|number| Key::new(format!("key{number}")).unwrap()).collect()
+}
+
+#[test]
+fn only_crowded_places_move() {
+    assert_eq!(spread(&[0.0, 10.0, 10.0, 10.0, 30.0], 2.0, -1.0, 29.0), [0.0, 8.0, 10.0, 12.0, 29.0]);
+}
+
+#[test]
+fn nodes_keep_their_hues() {
+    let hues = |ids: &[u32]| Vec::from_iter(members(ids.iter().map(|id| (*id, 1))).iter().map(|it| it.hue));
+    assert_eq!(hues(&[1, 3, 9, 12]), [1, 3, 2, 4].map(Some));
+    assert_eq!(hues(&Vec::from_iter(1..=9)), [None; 9]);
+}
+
+#[test]
+fn larger_sample_drops_no_key_by_chance() {
+    let [few, many] = [3_000, 3_500].map(|count| KeySample::of(&keys(count)));
+    assert_eq!((few.zeros, many.zeros), (1, 1));
+    assert!(few.keys.is_subset(&many.keys) && (1_400..1_600).contains(&few.keys.len()));
+}
+
+#[test]
+fn walk_skips_nodes_that_it_has_met() {
+    let dial = Dial::new(&members((1..=5).map(|id| (id, 3))), 3);
+    let walk = walk::draw(&dial, &Key::new("apple").unwrap());
+    assert_eq!(walk.replicas, [("node5".to_owned(), 5), ("node1".to_owned(), 1), ("node2".to_owned(), 2)]);
+    let labels = walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
+    assert_eq!(Vec::from_iter(labels), ["1st", "2nd", "skip", "3rd"]);
+}
+
+proptest! {
+    #[test]
+    fn beads_never_touch(mut turns in prop::collection::vec(prop_oneof![0.0..1.0, 0.0..0.01, 0.99..1.0], 2..=24)) {
+        turns.sort_by(f64::total_cmp);
+        let places = bead_places(&turns);
+        let gaps = Vec::from_iter((0..places.len()).map(|at| (places[(at + 1) % places.len()] - places[at]).rem_euclid(1.0)));
+        prop_assert!(gaps.iter().all(|gap| gap * std::f64::consts::TAU * BEAD_ORBIT > BEAD_GAP - 1e-6), "{gaps:?}");
+        prop_assert!((gaps.iter().sum::<f64>() - 1.0).abs() < 1e-6, "the beads go around once, in their order");
+    }
+
+    #[test]
+    fn any_ring_gets_a_small_drawing(
+        vnodes in prop::collection::vec(prop_oneof![1..4_u16, 1..600_u16], 0..12),
+        replicas in 1..=7_u8,
+        key in "[a-z]{1,30}",
+    ) {
+        let dial = Dial::new(&members((1..).zip(vnodes.iter().copied())), replicas);
+        let walk = walk::draw(&dial, &Key::new(key).unwrap());
+        prop_assert_eq!(walk.replicas.len(), vnodes.len().min(replicas.into()));
+        let all = [dial.arcs().svg, dial.dots(&KeySample::of(&keys(12))), walk.svg].concat();
+        prop_assert!(all.len() < 100_000 && !all.contains("NaN") && !all.contains("\"inf"), "{}", all.len());
+    }
+}

@@ -1,0 +1,196 @@
+//! The walk: from a key clockwise, until it has met enough different nodes.
+
+use std::f64::consts::TAU;
+
+use serde::Serialize;
+
+use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, RADIUS, WIDTH, bead_on_stalk, bead_places};
+use super::drawing::{BEAD_RADIUS, Drawing, arc, hue_class, line, polar, spread, turn};
+use crate::command::numbers::grouped;
+use crate::page::svg::short;
+use crate::types::{Key, NodeId, Token};
+
+/// The drawing of a walk.
+#[derive(Debug, Serialize)]
+pub struct Walk {
+    pub svg: String,
+    /// The key's token, in 16 hexadecimal digits.
+    hash: String,
+    /// The replicas in their order, each with its hue. In a large cluster only they have one.
+    pub replicas: Vec<(String, u8)>,
+}
+
+/// A token that the walk passes.
+struct Stop {
+    /// Its index among all tokens.
+    index: usize,
+    node: NodeId,
+    /// Its distance from the key, in turns.
+    distance: f64,
+    /// Its place among the replicas, from 0; `None` if its node has been met before.
+    rank: Option<usize>,
+}
+
+struct Walker<'a> {
+    dial: &'a Dial,
+    key: &'a Key,
+    replicas: &'a [NodeId],
+    /// The stops that get a bead.
+    stops: Vec<Stop>,
+    /// The length of the walk, in turns.
+    length: f64,
+    drawing: Drawing,
+}
+
+pub fn draw(dial: &Dial, key: &Key) -> Walk {
+    let replicas = dial.ring.owners(key.token()).as_slice();
+    let mut stops = stops(dial, key.token(), replicas);
+    let length = stops.last().map_or(0.0, |last| last.distance);
+    let is_magnified = length < 10.0 / 360.0 && (1..=MAX_MAGNIFIED_TOKENS).contains(&stops.len());
+    if stops.len() > if is_magnified { MAX_MAGNIFIED_BEADS } else { MAX_WALK_BEADS } {
+        stops.retain(|stop| stop.rank.is_some());
+    }
+
+    let mut walker = Walker { dial, key, replicas, stops, length, drawing: Drawing::default() };
+    if is_magnified {
+        walker.magnify();
+    } else {
+        walker.along_ring();
+    }
+    walker.drawing.diamond(polar(turn(key.token()), ARROW_RADIUS));
+
+    let replica = |node: &NodeId| (dial.name(*node).to_owned(), walker.hue(*node).unwrap_or(0));
+    let replicas = replicas.iter().map(replica).collect();
+    Walk { svg: walker.drawing.0, hash: format!("{:016x}", key.token().0), replicas }
+}
+
+/// Returns the tokens from `start` up to the first one of the last replica.
+fn stops(dial: &Dial, start: Token, replicas: &[NodeId]) -> Vec<Stop> {
+    let first = dial.tokens.partition_point(|(token, _)| *token < start);
+    let mut stops = Vec::new();
+    let mut found = 0;
+    for index in (first..dial.tokens.len()).chain(0..first) {
+        let Some(next) = replicas.get(found) else { break };
+        let (token, node) = dial.tokens[index];
+        let rank = (node == *next).then_some(found);
+        found += usize::from(rank.is_some());
+        stops.push(Stop { index, node, distance: turn(Token(token.0.wrapping_sub(start.0))), rank });
+    }
+    stops
+}
+
+/// Returns `1st`, `2nd` and so on for a rank from 0.
+pub(super) fn ordinal(rank: usize) -> String {
+    format!("{}{}", rank + 1, ["st", "nd", "rd"].get(rank).unwrap_or(&"th"))
+}
+
+impl Walker<'_> {
+    fn hue(&self, node: NodeId) -> Option<u8> {
+        let by_rank = || self.replicas.iter().position(|replica| *replica == node).map(|rank| rank as u8 + 1);
+        self.dial.hue(node).or_else(by_rank)
+    }
+
+    fn label(&mut self, at: (f64, f64), rank: Option<usize>) {
+        match rank {
+            Some(rank) => self.drawing.text(at, "minor bold centred ink", &ordinal(rank)),
+            None => self.drawing.text(at, "minor centred dim", "skip"),
+        }
+    }
+
+    fn along_ring(&mut self) {
+        let (dial, start) = (self.dial, turn(self.key.token()));
+        let stops = std::mem::take(&mut self.stops);
+        // If all tokens have beads, those of the walk cover them.
+        let places = if dial.has_beads() {
+            let all = bead_places(&Vec::from_iter(dial.tokens.iter().map(|(token, _)| turn(*token))));
+            stops.iter().map(|stop| all[stop.index]).collect()
+        } else {
+            bead_places(&Vec::from_iter(stops.iter().map(|stop| start + stop.distance)))
+        };
+        for (stop, place) in stops.iter().zip(places) {
+            let (hue, (from, to)) = (self.hue(stop.node), dial.range(stop.index));
+            self.drawing.stroke(&hue_class(hue), WIDTH, &arc(from, to, RADIUS));
+            bead_on_stalk(&mut self.drawing, (to, place), dial.name(stop.node), hue, stop.rank.is_none());
+            // A label is wider than it is high.
+            let (x, y) = polar(place, BEAD_ORBIT + 20.0);
+            self.label((x * 1.035, y), stop.rank);
+        }
+
+        let (end, tip) = (start + self.length, 9.0 / (TAU * ARROW_RADIUS));
+        let head =
+            [polar(end, ARROW_RADIUS), polar(end - tip, ARROW_RADIUS - 4.5), polar(end - tip, ARROW_RADIUS + 4.5)];
+        self.drawing.stroke("ink", 2.0, &arc(start, (end - tip).max(start), ARROW_RADIUS));
+        self.drawing.polygon("ink", &head);
+        self.drawing.stroke("ink", 1.0, &line(&[polar(start, 74.0), polar(start, 100.0)]));
+        self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
+        self.drawing.text((0.0, 16.0), "minor centred dim", &format!("hash {:04x}…", self.key.token().0 >> 48));
+    }
+
+    /// Draws the walk as a straight band, in a lens in the centre.
+    fn magnify(&mut self) {
+        let start = turn(self.key.token());
+        let scale = (LENS_END - LENS_START) / self.length.max(1e-12);
+        let cone = [
+            polar(start - 0.05, LENS),
+            polar(start, RADIUS),
+            polar(start + self.length, RADIUS),
+            polar(start + 0.05, LENS),
+        ];
+        self.drawing.polygon("dim faint", &cone);
+        let (from, to) = (start - 0.003, start + self.length + 0.003);
+        let [inner, outer] = [RADIUS - WIDTH / 2.0 - 2.0, RADIUS + WIDTH / 2.0 + 2.0];
+        let frame = [polar(from, inner), polar(from, outer), polar(to, outer), polar(to, inner)];
+        self.drawing.stroke("ink", 2.0, &(line(&frame) + "z"));
+        self.drawing.circle((0.0, 0.0), LENS, "outline ink");
+        self.band(scale);
+
+        let stops = std::mem::take(&mut self.stops);
+        let tokens: Vec<f64> = stops.iter().map(|stop| LENS_START + stop.distance * scale).collect();
+        let gap = BEAD_GAP.min(2.0 * LENS_BEADS / (stops.len() - 1) as f64);
+        for ((stop, token), x) in stops.iter().zip(&tokens).zip(spread(&tokens, gap, -LENS_BEADS, LENS_BEADS)) {
+            let hue = self.hue(stop.node);
+            self.drawing.stroke(&hue_class(hue), 1.5, &line(&[(*token, 6.0), (*token, 2.0), (x, -22.0 + BEAD_RADIUS)]));
+            self.drawing.bead((x, -22.0), self.dial.name(stop.node), hue, stop.rank.is_none());
+            self.label((x, -43.0), stop.rank);
+        }
+
+        self.drawing.stroke("ink", 2.0, &line(&[(LENS_START, 32.0), (LENS_END - 8.0, 32.0)]));
+        self.drawing.polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
+        self.drawing.diamond((LENS_START, 32.0));
+        self.drawing.text((LENS_START - 4.0, 52.0), "bold ink", &short(self.key.bytes(), 14));
+        let times = (scale / (TAU * RADIUS)).round() as u64;
+        self.drawing.text((0.0, -68.0), "minor centred dim", &format!("magnified {}×", grouped(times)));
+    }
+
+    /// Draws the ranges that the lens shows. `scale` is in units per turn.
+    fn band(&mut self, scale: f64) {
+        let (tokens, edge) = (&self.dial.tokens, LENS - 3.0);
+        let left = Token(self.key.token().0.wrapping_sub(((LENS_START + edge) / scale * u64::MAX as f64) as u64));
+        let first = tokens.partition_point(|(token, _)| *token < left);
+        let mut from = -edge;
+        // The ring may have only one token, whose range then comes twice.
+        for (token, node) in tokens[first..].iter().chain(tokens).take(4 * MAX_MAGNIFIED_TOKENS) {
+            let x = -edge + turn(Token(token.0.wrapping_sub(left.0))) * scale;
+            let to = if x > from { x.min(edge) } else { edge };
+            let hue = hue_class(self.hue(*node));
+            self.drawing.stroke(&hue, WIDTH, &line(&[(from, 13.0), (f64::max(to - 1.0, (from + to) / 2.0), 13.0)]));
+            from = to;
+            if to == edge {
+                break;
+            }
+        }
+    }
+}
+
+const ARROW_RADIUS: f64 = 142.0;
+/// The radius of the lens, and the places of the key and of the last replica in it.
+const LENS: f64 = 97.0;
+const LENS_START: f64 = -62.0;
+const LENS_END: f64 = 62.0;
+/// The farthest that a bead in the lens is from its middle.
+const LENS_BEADS: f64 = 70.0;
+/// A longer walk has beads only for the replicas.
+const MAX_WALK_BEADS: usize = 12;
+const MAX_MAGNIFIED_BEADS: usize = 6;
+/// Only very unequal weights make a walk longer than this. It would be a blur in the lens.
+const MAX_MAGNIFIED_TOKENS: usize = 100;

@@ -1,0 +1,127 @@
+// The settings that can be dragged. The picture answers at once; kvsim gets them when the slider is let go.
+import { signal } from "@preact/signals";
+import { cluster } from "../player";
+import type { Settings } from "../recording";
+import { isQuorumDraft, wantedKey } from "../scene";
+import { controls, gone, replay, send, updatePreview } from "../server";
+import { draft, preview, resetView } from "../view";
+import { words } from "./parts";
+
+const VNODES = [1, 2, 3, 4, 8, 16, 32, 64, 128, 256];
+const MAX_REPLICAS = 7;
+
+const upTo = (most: number) => Array.from({ length: most }, (_, i) => i + 1);
+const nodes = () => Math.max(1, cluster.value.ring?.members.length ?? 0);
+/** The number of replicas that a key has. */
+const holders = ({ replicas }: Settings) => Math.min(replicas, nodes());
+
+export function Sliders() {
+  const actual = controls.value.settings;
+  if (!actual) return null;
+  // With other replicas, a quorum has another size.
+  const { read, write } = preview.value?.settings ?? draft.value ?? actual;
+  const shown = { ...(draft.value ?? actual), read, write };
+  const count = holders(shown);
+  return (
+    <div class="settings" role="group" aria-label="Settings">
+      <Slider name="vnodes" label="virtual nodes" stops={VNODES} shown={shown} />
+      <Slider name="replicas" label="replicas" stops={upTo(Math.min(MAX_REPLICAS, nodes()))} shown={shown} />
+      <Slider name="write" label="W" stops={upTo(count)} shown={shown} />
+      <Slider name="read" label="R" stops={upTo(count)} shown={shown} />
+      <span class="overlap">
+        W + R {write + read > count ? ">" : "≤"} {count}
+      </span>
+    </div>
+  );
+}
+
+function Slider({
+  name,
+  label,
+  stops,
+  shown,
+}: {
+  name: keyof Settings;
+  label: string;
+  stops: number[];
+  shown: Settings;
+}) {
+  const actual = controls.value.settings!;
+  const values = [...new Set([...stops, actual[name], shown[name]])].sort((a, b) => a - b);
+
+  function drag(value: number) {
+    const isQuorum = name === "read" || name === "write";
+    // A preview of the ring stays while its other slider moves.
+    draft.value = { ...(isQuorum ? actual : shown), [name]: value, dragged: name };
+    if (isQuorum) preview.value = undefined;
+    else void updatePreview(wantedKey.value);
+  }
+
+  return (
+    <label>
+      {label}
+      <input
+        type="range"
+        aria-label={label}
+        aria-valuetext={String(shown[name])}
+        max={values.length - 1}
+        value={values.indexOf(shown[name])}
+        disabled={gone.value}
+        onInput={(event) => drag(values[event.currentTarget.valueAsNumber])}
+        onChange={release}
+        // A drag that ends where it began has no change event.
+        onPointerUp={release}
+      />
+      <b>{shown[name]}</b>
+    </label>
+  );
+}
+
+/** The draft that was handed to kvsim last. */
+const released = signal<Settings>();
+
+function release() {
+  const { settings, only_previews } = controls.value;
+  if (!draft.value || !settings || draft.value === released.value) return;
+  released.value = draft.value;
+  const { vnodes, replicas, dragged } = draft.value;
+  const isSame = isQuorumDraft.value
+    ? draft.value[dragged] === settings[dragged]
+    : vnodes === settings.vnodes && replicas === settings.replicas;
+  if (isSame) draft.value = preview.value = undefined;
+  else if (isQuorumDraft.value) send(command());
+  else if (!only_previews) replay(vnodes, replicas, wantedKey.value);
+}
+
+/** Returns the command that the sliders stand for. */
+function command(): string {
+  const settings = draft.value!;
+  if (!isQuorumDraft.value) return `kvsim ui --vnodes ${settings.vnodes} --replicas ${settings.replicas}`;
+  // A named level follows the number of replicas.
+  const [value, count] = [settings[settings.dragged], holders(settings)];
+  const level = value === 1 ? "one" : value === Math.floor(count / 2) + 1 ? "quorum" : value === count ? "all" : value;
+  return `consistency --${settings.dragged} ${level}`;
+}
+
+export function DraftCommand() {
+  const { only_previews } = controls.value;
+  return (
+    <>
+      <code>{words(command())}</code>{" "}
+      {isQuorumDraft.value ? (
+        <span>A write waits for W replicas, and a read for R.</span>
+      ) : only_previews ? (
+        <span>
+          Only a preview: {only_previews}.{" "}
+          <button class="link" onClick={resetView}>
+            End the preview
+          </button>
+        </span>
+      ) : (
+        <span>
+          {released.value === draft.value ? "Replaying the session" : "Let go to replay the session"} on a new cluster.
+        </span>
+      )}
+    </>
+  );
+}

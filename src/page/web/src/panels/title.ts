@@ -1,0 +1,93 @@
+// The title of the picture: one sentence that is true at the moment that it shows.
+import { type Cluster, isDown } from "../model/cluster";
+import { acknowledgements, type Operation } from "../model/run";
+import { copies, counted, listed, number, shorten } from "../model/text";
+import { cluster, index, run } from "../player";
+import { focus, isQuorumDraft, movement, operation, titleMark } from "../scene";
+import { chosenKey, draft, preview, side } from "../view";
+
+export function title(): string {
+  if (side.value) return "Click the nodes of one side of the partition";
+  if (draft.value) return isQuorumDraft.value ? ofQuorums() : ofPreview();
+  if (movement.value) return movement.value.panels[0].title;
+  if (titleMark.value) return titleMark.value.text.replace(/^./, (first) => first.toUpperCase());
+  if (operation.value) return ofRequest(operation.value);
+  if (chosenKey.value) return ofKey() ?? `This page does not know where ${shorten(chosenKey.value, 24)} belongs`;
+  const { asked, ring } = cluster.value;
+  const members = ring?.members.length ?? 0;
+  const size = members
+    ? `${counted(members, "node")} ${members === 1 ? "has" : "share"} the ring`
+    : "There are no nodes";
+  return (asked ? ofKey() : undefined) ?? ofTrouble(cluster.value) ?? ofKey() ?? size;
+}
+
+const are = (names: string[]) => `${listed(names)} ${names.length === 1 ? "is" : "are"}`;
+
+function ofKey(): string | undefined {
+  if (!focus.value?.replicas.length) return undefined;
+  return `${shorten(focus.value.key, 24)} belongs on ${listed(focus.value.replicas.map(([name]) => name))}`;
+}
+
+function ofTrouble({ ring, nodes, network }: Cluster): string | undefined {
+  if (ring?.next) {
+    const only = (some = ring.members, others = ring.members) =>
+      some.map(([name]) => name).filter((name) => !others.some(([other]) => other === name));
+    const [joining, leaving] = [only(ring.next), only(ring.members, ring.next)];
+    if (joining.length + leaving.length) return joining.length ? `${are(joining)} joining` : `${are(leaving)} leaving`;
+  }
+  const facts: string[] = [];
+  const [partition, ...more] = network?.partitions ?? [];
+  if (more.length || partition?.sides.length > 2) facts.push("The network is cut into parts");
+  else if (partition) {
+    const [one, other] = partition.sides.map(listed);
+    facts.push(
+      partition.one_way ? `Messages from ${one} to ${other} are lost` : `A partition cuts ${one} off from ${other}`,
+    );
+  }
+  for (const [state, test] of [
+    ["down", isDown],
+    ["paused", ({ state }: { state: string }) => state === "paused"],
+  ] as const) {
+    const names = nodes.filter(test).map(({ name }) => name);
+    if (names.length) facts.push(`${are(names)} ${state}`);
+  }
+  return facts.join("; ") || undefined;
+}
+
+function ofRequest(request: Operation): string {
+  const { start, end } = request;
+  const what = { get: "read", put: "write", del: "delete" }[start.what];
+  const all = counted(start.replicas.length, "replica");
+  if (!end || end.index > index.value)
+    return `${start.node} waits for ${start.needed} of the ${all} of ${shorten(start.key, 24)}`;
+  if (end.outcome !== "ok") {
+    const result = start.what === "get" ? "has no result" : "is not acknowledged";
+    return `The ${what} ${result}: it has ${acknowledgements(request, index.value).length} of the ${counted(start.needed, "answer")} needed`;
+  }
+  if (start.what === "get")
+    return `The read ${end.value === undefined ? "finds no value" : `returns ${shorten(end.value, 24)}`}`;
+
+  const has = (node: string) => run.value.stores(start.key, node, index.value).at(-1)?.version === end.version;
+  const lacking = start.replicas.filter((node) => !has(node));
+  if (lacking.length)
+    return `The ${what} is acknowledged; ${listed(lacking)} ${lacking.length === 1 ? "does" : "do"} not have it`;
+  return `The ${what} is acknowledged, and every replica has it`;
+}
+
+function ofQuorums(): string {
+  const { read, write } = draft.value!;
+  const replicas = focus.value?.replicas.map(([name]) => name) ?? [];
+  const both = replicas.slice(Math.max(0, replicas.length - read), write);
+  return both.length
+    ? `Even in the worst case, the read meets the write on ${listed(both)}`
+    : "The read can miss the write";
+}
+
+function ofPreview(): string {
+  const { vnodes, replicas } = preview.value?.settings ?? draft.value!;
+  const held = preview.value?.copies.map(([, copies]) => copies) ?? [];
+  const [least, most] = [Math.min(...held), Math.max(...held)];
+  const ring = `${counted(vnodes, "virtual node")} per node and ${counted(replicas, "replica")}`;
+  if (most <= 0) return `The ring with ${ring}`;
+  return `With ${ring}, a node holds ${least < most ? `${number(least)} to ` : ""}${copies(most)}`;
+}

@@ -1,0 +1,52 @@
+// The nodes beside the ring: their cards, the lines of partitions, and the wires.
+import { useComputed } from "@preact/signals";
+import { useRef } from "preact/hooks";
+import { useSize } from "../panels/parts";
+import { cluster } from "../player";
+import { focus, operation } from "../scene";
+import { openNode, stable } from "../view";
+import { Cards } from "./Cards";
+import { BAR_PITCH, Layout, MAX_CARDS, rem } from "./layout";
+import { Wires } from "./Wires";
+
+const names = stable(() => cluster.value.nodes.map((node) => node.name));
+const partitions = stable(() => cluster.value.network?.partitions ?? []);
+const inFocus = stable(() => [
+  ...(focus.value?.replicas.map(([name]) => name) ?? []),
+  ...(operation.value ? [operation.value.start.node, ...operation.value.messages.map(({ send }) => send.to)] : []),
+  ...cluster.value.nodes
+    .filter(({ state }) => ["joining", "leaving"].includes(state))
+    .slice(0, 2)
+    .map(({ name }) => name),
+  ...(openNode.value ? [openNode.value] : []),
+]);
+
+export function Board() {
+  const box = useRef<HTMLDivElement>(null);
+  const size = useSize(box);
+  const layout = useComputed(() => {
+    const unit = parseFloat(getComputedStyle(document.documentElement).fontSize) / 16;
+    const { width, height } = size.value;
+    return new Layout(names.value, inFocus.value, partitions.value, width / unit, Math.floor(height / unit));
+  });
+  const { height, borders, cardWidth } = layout.value;
+  // Below the ring the board has no given height, so it asks for one.
+  const wanted = 62 * Math.min(names.value.length, names.value.length > MAX_CARDS ? 8 : 7) + 28 * borders.length;
+  return (
+    <div
+      class="board"
+      ref={box}
+      style={{ "--wanted": rem(wanted), "--card-width": rem(cardWidth), "--bar": rem(BAR_PITCH) }}
+    >
+      <div style={{ height: rem(height) }}>
+        {borders.map(({ y, label, isCut }) => (
+          <p class={isCut ? "border" : "border open"} style={{ top: rem(y) }}>
+            <span>{label}</span>
+          </p>
+        ))}
+        <Cards layout={layout} />
+        <Wires layout={layout} />
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,164 @@
+// The nodes. They are buttons, so that a keyboard reaches them.
+import { computed, type ReadonlySignal } from "@preact/signals";
+import { isDown, type Node } from "../model/cluster";
+import { copies, counted } from "../model/text";
+import { Badge, Chip, classes } from "../panels/parts";
+import { cluster, index, run } from "../player";
+import { arcs, focus, hueOf, isQuorumDraft, operation } from "../scene";
+import { draft, openNode, panel, pointed, preview, side, stable } from "../view";
+import { type Layout, rem } from "./layout";
+
+const RANKS = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
+
+/** Returns a node's value of the key in focus, and the value that it overwrote during the present command. */
+function holding(name: string) {
+  if (!focus.value || draft.value) return {};
+  const { key } = focus.value;
+  const [last, before] = run.value.stores(key, name, index.value).reverse();
+  const fresh = last && last.index > (cluster.value.command?.index ?? Infinity) && last.version !== before?.version;
+  return {
+    value: run.value.value(key, last?.version),
+    overwritten: fresh ? run.value.value(key, before?.version) : undefined,
+  };
+}
+
+/** Returns the quorums that a replica is in, if the write reaches the first ones and the read asks the last ones. */
+function quorums(rank: number): string[] {
+  if (!isQuorumDraft.value || rank < 0) return [];
+  const { read, write } = draft.value!;
+  return [...(rank < write ? ["W"] : []), ...(rank >= focus.value!.replicas.length - read ? ["R"] : [])];
+}
+
+const copiesOf = ({ name, figures }: Node) =>
+  preview.value ? preview.value.copies.find(([other]) => other === name)?.[1] : figures?.keys;
+
+/** A real node does not know the copies of the others, so a cluster is empty only if all say so. */
+const isEmpty = computed(() => cluster.value.nodes.every((node) => copiesOf(node) === 0));
+
+/** Returns a node's number of copies. While there are none, its share of the ring says more. */
+function loadOf(node: Node) {
+  const share = arcs.value?.shares.find(([name]) => name === node.name)?.[1];
+  if (isEmpty.value && share && !operation.value) return { size: parseFloat(share), text: `${share} of the ring` };
+  const size = copiesOf(node);
+  return size === undefined ? undefined : { size, text: copies(size) };
+}
+
+function appearance(node: Node) {
+  const { name, state, faults } = node;
+  const rank = focus.value?.replicas.findIndex(([replica]) => replica === name) ?? -1;
+  return {
+    name,
+    hue: hueOf(name),
+    down: isDown(node),
+    leader: node.leader,
+    rank: RANKS[rank] as string | undefined,
+    quorums: quorums(rank),
+    coordinator: operation.value?.start.node === name,
+    condition: [state, ...faults].filter((word) => word !== "up").join(", "),
+    faulty: faults.length > 0 || !["up", "joining", "leaving"].includes(state),
+    load: loadOf(node),
+    hints: [...node.hints.values()].reduce((sum, count) => sum + count, 0),
+    ...holding(name),
+  };
+}
+
+type Appearance = ReturnType<typeof appearance>;
+
+const nodes = stable(() => cluster.value.nodes.map(appearance));
+const byName = computed(() => new Map(nodes.value.map((node) => [node.name, node])));
+const largest = computed(() => Math.max(1, ...nodes.value.map(({ load }) => load?.size ?? 0)));
+const isSelected = (name: string) => side.value?.includes(name) ?? openNode.value === name;
+
+export function select(name: string) {
+  if (side.value) side.value = isSelected(name) ? side.value.filter((other) => other !== name) : [...side.value, name];
+  else panel.value = isSelected(name) ? undefined : { node: name };
+}
+
+export function Cards({ layout }: { layout: ReadonlySignal<Layout> }) {
+  const { cards, blocks, cardHeight, compact } = layout.value;
+  return (
+    <>
+      {nodes.value
+        .filter(({ name }) => cards.has(name))
+        .map((node) => (
+          <button
+            key={node.name}
+            {...attributes(node, compact ? "compact" : "full")}
+            style={{ top: rem(cards.get(node.name)! - cardHeight / 2), height: rem(cardHeight), ...fill(node) }}
+          >
+            <Face {...node} />
+          </button>
+        ))}
+      {blocks.map(({ top, names }) => (
+        <div class="bars" style={{ top: rem(top) }}>
+          {names.map((name) => (
+            <button
+              key={name}
+              {...attributes(byName.value.get(name)!, "small")}
+              style={fill(byName.value.get(name)!)}
+            />
+          ))}
+        </div>
+      ))}
+    </>
+  );
+}
+
+const fill = ({ load }: Appearance) => ({ "--fill": (load?.size ?? 0) / largest.value });
+
+function attributes({ name, down, faulty, condition, leader, rank, value, load }: Appearance, size: string) {
+  const facts = [condition || "up", leader && "leader", rank && `${rank} replica`, load?.text];
+  return {
+    class: `node ${size} ${classes({ down, faulty, leader, replica: rank, selected: isSelected(name) })}`,
+    title: [name, ...facts, value && `holds ${value.text}`].filter(Boolean).join(", "),
+    "aria-pressed": isSelected(name),
+    onClick: () => select(name),
+    onPointerEnter: () => (pointed.value = name),
+    onPointerLeave: () => (pointed.value = undefined),
+  };
+}
+
+/** A word that has no room in its line is left out, so the important ones come first. */
+function Face({
+  name,
+  hue,
+  down,
+  leader,
+  rank,
+  quorums,
+  coordinator,
+  condition,
+  load,
+  hints,
+  value,
+  overwritten,
+}: Appearance) {
+  return (
+    <>
+      <span class="facts">
+        <span class="line">
+          <Badge name={name} hue={hue} />
+          <b class="name">{name}</b>
+          {rank && <span class="rank">{rank}</span>}
+          {leader && <span aria-label="leader">★</span>}
+          {coordinator ? <span class="role">coordinator</span> : leader && <span class="role">leader</span>}
+        </span>
+        <span class="line">
+          {condition && <b class="condition">{condition}</b>}
+          {!down && load && !condition && !hints && <span class={`bar h${hue ?? 0}`} />}
+          {!down && load && <span class="count">{load.text}</span>}
+          {hints > 0 && <b>{counted(hints, "hint")}</b>}
+        </span>
+      </span>
+      {quorums.map((quorum) => (
+        <span class={`chip ${quorum === "W" ? "solid" : "hollow"}`}>{quorum}</span>
+      ))}
+      {value && (
+        <span class="value">
+          <Chip key={value.tone} value={value} />
+          {overwritten && <del>{overwritten.text}</del>}
+        </span>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,73 @@
+// The content of the picture: the ring, the key in focus, and the request or the ring change that it is about.
+import { computed } from "@preact/signals";
+import { layer, LOADING } from "./layers";
+import { cluster, data, run } from "./player";
+import type { Layers } from "./recording";
+import { chosenKey, closedMove, draft, preview, stable } from "./view";
+
+/** A computed signal that keeps its value while the next one is loading, so that nothing flickers. */
+function loaded<T>(compute: () => T | undefined | typeof LOADING) {
+  let last: T | undefined;
+  return computed(() => {
+    const next = compute();
+    return next === LOADING ? last : (last = next);
+  });
+}
+
+const ring = computed(() => cluster.value.ring?.id);
+
+export const arcs = loaded(() => preview.value?.arcs ?? (ring.value ? layer("arcs", ring.value) : undefined));
+
+/** A saved page lacks the drawings of small changes, and shows the one before. */
+const sample = computed(() =>
+  cluster.value.samples.findLast((id) => data.mode !== "saved" || layer("dots", ring.value!, id)),
+);
+export const dots = loaded(() => {
+  if (preview.value) return { svg: preview.value.dots };
+  return ring.value && sample.value ? layer("dots", ring.value, sample.value) : undefined;
+});
+
+/** The sliders of R and W need some key to show its replicas. */
+export const isQuorumDraft = computed(() => draft.value?.dragged === "read" || draft.value?.dragged === "write");
+export const wantedKey = computed(
+  () => chosenKey.value || cluster.value.key || (isQuorumDraft.value ? "apple" : undefined),
+);
+
+/** The request that the wires show. */
+export const operation = computed(() => {
+  const { start } = cluster.value;
+  return start && start.key === wantedKey.value && !draft.value ? run.value.operations.get(start.op) : undefined;
+});
+
+/** The key in focus. A saved page has no walk for every key, but a request names its replicas too. */
+export const focus = loaded((): (Layers["walk"] & { key: string }) | undefined | typeof LOADING => {
+  const key = wantedKey.value;
+  if (key === undefined || !ring.value) return undefined;
+  const walk = preview.value ? preview.value.walk : layer("walk", ring.value, key);
+  if (walk === LOADING) return walk;
+  if (walk) return { ...walk, key };
+  const start = operation.value?.start;
+  return start && { key, svg: "", hash: start.token, replicas: start.replicas.map((name, rank) => [name, rank + 1]) };
+});
+
+const hues = stable(() => cluster.value.nodes.map(({ name, hue }) => [name, hue] as const));
+
+/** In a large cluster only the replicas of the key in focus have a hue. */
+export const hueOf = (node: string) =>
+  hues.value.find(([name]) => name === node)?.[1] ?? focus.value?.replicas.find(([name]) => name === node)?.[1];
+
+/** The join or the removal that fills the picture. */
+export const movement = computed(() => {
+  const event = cluster.value.moved;
+  if (!event || event.id === closedMove.value || chosenKey.value || draft.value) return undefined;
+  const drawn = layer("moved", event.id);
+  return drawn && drawn !== LOADING ? { event, ...drawn } : undefined;
+});
+
+/** The stale read or the lost write that the title names. A later request takes its place. */
+export const titleMark = computed(() => {
+  const { problem, start, command, asked } = cluster.value;
+  if (!problem || problem.kind === "failed" || problem.key !== wantedKey.value) return undefined;
+  const isOvertaken = (start?.index ?? 0) > problem.index || (asked && command!.index > problem.index);
+  return isOvertaken || draft.value || movement.value ? undefined : problem;
+});
