@@ -10,7 +10,7 @@ use super::adapter::{
     Access, Client, Endpoint, Engine, MAX_WAIT, NodeView, Placement, Request, Retry, Site, error, locked, unsupported,
 };
 use super::local::LocalCluster;
-use super::process::Successor;
+use super::process::KeyCleaner;
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl};
 use crate::api::workload::Workload;
@@ -83,7 +83,7 @@ pub struct EngineCluster {
     /// The URL of a cluster that somebody else runs.
     url: Option<EngineUrl>,
     /// Removes the keys with the prefix, if this process is killed.
-    successor: Option<Successor>,
+    key_cleaner: Option<KeyCleaner>,
     engine: &'static dyn Engine,
     access: Arc<Access>,
     client: Box<dyn Client>,
@@ -152,7 +152,7 @@ impl EngineCluster {
             prefix: String::new(),
             is_prefix_used: false,
             url: None,
-            successor: None,
+            key_cleaner: None,
             engine,
             client: engine.client(Arc::clone(&access), 0),
             access,
@@ -175,8 +175,8 @@ impl EngineCluster {
         // The Ctrl-C that has ended the session must not keep it from cleaning up.
         self.retry = Retry::default();
         let removed = self.remove_prefix(&self.prefix.clone());
-        if let Some(successor) = self.successor.take() {
-            successor.dismiss();
+        if let Some(key_cleaner) = self.key_cleaner.take() {
+            key_cleaner.cancel();
         }
         removed
     }
@@ -199,7 +199,7 @@ impl EngineCluster {
             let timeout = format!("{}us", self.access.timeout.0);
             let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
             // Windows has no such shell. There, only an orderly end removes the keys.
-            self.successor = Successor::appoint(&arguments).ok();
+            self.key_cleaner = KeyCleaner::schedule(&arguments).ok();
         }
     }
 

@@ -3,7 +3,7 @@
 //! No code of kvsim runs after `kill -9`. So a shell cleans up instead: it reads the list of processes from a pipe, and
 //! when the pipe closes, for whatever reason, it kills them and removes the directory.
 //!
-//! On a cluster that somebody else runs, a [`Successor`] removes kvsim's keys in the same way.
+//! On a cluster that somebody else runs, a [`KeyCleaner`] removes kvsim's keys in the same way.
 //!
 //! The shell and each node have a process group of their own, so that Ctrl-C at the terminal does not reach them.
 
@@ -97,17 +97,17 @@ impl Drop for Processes {
     }
 }
 
-/// A second run of kvsim, which starts only if this one ends without dismissing it.
-pub struct Successor(Child);
+/// A second run of kvsim, which starts only if this one ends without cancelling it.
+pub struct KeyCleaner(Child);
 
-impl Successor {
-    pub fn appoint(arguments: &[&str]) -> io::Result<Successor> {
+impl KeyCleaner {
+    pub fn schedule(arguments: &[&str]) -> io::Result<KeyCleaner> {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", r#"read -r line || exec "$@""#, "kvsim-cleaner"]).arg(env::current_exe()?).args(arguments);
-        spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null())).map(Successor)
+        spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null())).map(KeyCleaner)
     }
 
-    pub fn dismiss(mut self) {
+    pub fn cancel(mut self) {
         // Both fail only if somebody has killed the shell.
         let _ = self.0.stdin.as_ref().map(|mut pipe| pipe.write_all(b"\n"));
         let _ = self.0.wait();
