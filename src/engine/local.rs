@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
 use std::{fs, iter};
 
@@ -24,7 +24,8 @@ pub struct LocalCluster {
     pub faults: Vec<Fault>,
     /// The number of nodes so far. It keeps the directory of a new node apart from that of a removed one.
     created: usize,
-    ports: BTreeSet<u16>,
+    /// The [reservations](reserve) of all ports so far.
+    reservations: Vec<UdpSocket>,
     network: Network,
     processes: Processes,
 }
@@ -48,7 +49,7 @@ impl LocalCluster {
             nodes: Vec::new(),
             faults: Vec::new(),
             created: 0,
-            ports: BTreeSet::new(),
+            reservations: Vec::new(),
             network: Network::new().map_err(cannot_start)?,
             processes: Processes::new().map_err(cannot_start)?,
         };
@@ -81,8 +82,18 @@ impl LocalCluster {
     fn free_port(&mut self) -> Result<u16, Error> {
         let mut rng = Rng::from_seed(boot_id::random());
         let candidates = iter::repeat_with(|| PORTS.start + rng.below(PORTS.len() as u64) as u16);
-        let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok() && self.ports.insert(*port);
-        candidates.take(1_000).find(is_free).ok_or_else(|| cannot_start(io::Error::other("no port is free")))
+        let mut failure = io::Error::other("no port is free");
+        for port in candidates.take(1_000) {
+            match reserve(port) {
+                Ok(reservation) => {
+                    self.reservations.push(reservation);
+                    return Ok(port);
+                }
+                Err(other) if other.kind() != ErrorKind::AddrInUse => failure = other,
+                Err(_) => {}
+            }
+        }
+        Err(cannot_start(failure))
     }
 
     /// Starts a node for the first time. `members` includes it.
@@ -286,9 +297,30 @@ fn cuts(sides: &[Vec<String>], is_one_way: bool) -> Vec<(String, String)> {
     cut.map(|((_, from), (_, to))| (from.clone(), to.clone())).collect()
 }
 
+/// Keeps a free TCP port from every other cluster of kvsim, for as long as the socket lives.
+///
+/// A node does not hold its port before it has started, nor while it is down. So the UDP port of that number stands in.
+fn reserve(port: u16) -> io::Result<UdpSocket> {
+    let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    Ok(reservation)
+}
+
 fn cannot_start(failure: io::Error) -> Error {
     error(ErrorCode::EngineFailed, format!("cannot start a node: {failure}"), "remove the cause, then try again")
 }
 
 /// The ports of nodes. The system gives higher ones to outgoing connections, which could take that of a killed node.
 const PORTS: std::ops::Range<u16> = 10_000..32_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_port_is_left_to_its_node() {
+        let (port, _reservation) = PORTS.into_iter().find_map(|port| Some((port, reserve(port).ok()?))).unwrap();
+        assert_eq!(reserve(port).unwrap_err().kind(), ErrorKind::AddrInUse);
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+    }
+}

@@ -377,10 +377,10 @@ pub(crate) fn with_dead_proxy(command: &mut Command) {
     command.envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
 }
 
-/// A port that nobody has, and that the system gives to no connection: it takes those from 32,768 on.
+/// A port that nobody has or will take: `--engine` takes those from 10,000 on, and the system those from 32,768 on.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = 20_000 + (std::process::id() % 1_000) as u16 * 10;
+    let first = 2_000 + (std::process::id() % 700) as u16 * 10;
     let mut ports = std::iter::repeat_with(|| first + NEXT.fetch_add(1, Ordering::Relaxed));
     ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
 }
