@@ -115,6 +115,16 @@ fn saved_history_gets_the_same_verdict() {
 }
 
 #[test]
+fn table_rules_out_no_loss_on_unread_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("down.kvsim"), "put a 1\nkill node1\nkill node2\ncheck --history\n").unwrap();
+    let output = kvsim(folder.path()).args(["run", "down.kvsim", "--engine", "sim,kvsim"]).output().unwrap();
+    let printed = text(&output.stdout);
+    assert!(printed.contains("On sim, 1 key could not be read"), "{printed}");
+    assert!(!printed.contains("none found: lost"), "{printed}");
+}
+
+#[test]
 fn e149_missing_program_names_its_package() {
     let output = kvsim(&std::env::temp_dir()).args(["--engine", "etcd", "-c", "nodes"]).env("PATH", "").output();
     let stderr = text(&output.unwrap().stderr);

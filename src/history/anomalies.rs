@@ -21,6 +21,8 @@ pub struct Anomalies {
     pub lost_writes: u64,
     /// Values that a read returned, and that the last read of their key missed in the same way.
     pub vanished_values: u64,
+    /// Keys on which neither loss can be seen: they have no read, or their last read has no answer.
+    pub unread_keys: u64,
 }
 
 impl Anomalies {
@@ -51,6 +53,8 @@ impl Anomalies {
         let tries = operations.iter().filter(|operation| matches!(operation.action, Action::Read(_)));
         if tries.max_by_key(|read| read.start).is_some_and(|last| last.outcome == Outcome::Done) {
             self.add_losses(&reads, &done_writes, &writes);
+        } else {
+            self.unread_keys += 1;
         }
         wrong.into_iter().min_by_key(|accesses| accesses[0].start).unwrap_or_default()
     }

@@ -85,12 +85,13 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
 
 fn judge_key(key: &Option<Value>, operations: &[&Operation], verdict: &mut Verdict) {
     let accesses = register::accesses(operations);
-    let before = verdict.anomalies;
+    let losses = |anomalies: &Anomalies| anomalies.lost_writes + anomalies.vanished_values;
+    let losses_before = losses(&verdict.anomalies);
     let wrong_read = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;
 
     // An anomaly decides the key, however hard the search would be.
-    let decision = if wrong_read.is_empty() && verdict.anomalies == before {
+    let decision = if wrong_read.is_empty() && losses(&verdict.anomalies) == losses_before {
         decide(&accesses, &mut Budget::for_accesses(accesses.len()))
     } else {
         Decision::NotLinearizable

@@ -66,7 +66,7 @@ fn json_has_verdict_and_proof() {
     let (code, printed, _) = check(&history(&ANOMALIES[..6]), &["--format", "json"]);
     let expected = json!({
         "command": "check", "ok": false, "linearizable": false, "done": 3, "failed": 0, "indeterminate": 0, "keys": 1,
-        "violated_keys": ["apple"], "undecided_keys": [],
+        "violated_keys": ["apple"], "undecided_keys": [], "unread_keys": 0,
         "lost_writes": 1, "vanished_values": 0, "stale_reads": 1, "max_staleness_us": 1_000,
         "read_outage": { "from_us": 4_000, "length_us": 1_000 }, "write_outage": { "from_us": 0, "length_us": 1_000 },
         "violations": [{ "key": "apple", "operations": [

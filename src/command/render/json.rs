@@ -197,6 +197,7 @@ fn verdict(verdict: &Verdict) -> Value {
         "done": verdict.done, "failed": verdict.failed, "indeterminate": verdict.indeterminate, "keys": verdict.keys,
         "violated_keys": list(&verdict.violated, text_or_null), "undecided_keys": list(&verdict.undecided, text_or_null),
         "lost_writes": anomalies.lost_writes, "vanished_values": anomalies.vanished_values,
+        "unread_keys": anomalies.unread_keys,
         "stale_reads": anomalies.stale_reads, "max_staleness_us": anomalies.max_staleness,
         "read_outage": outage(verdict.read_outage), "write_outage": outage(verdict.write_outage),
         "violations": list(&verdict.violations, violation),

@@ -61,7 +61,7 @@ fn which_keys(some: &[Option<Value>], all: u64) -> String {
 }
 
 fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
-    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values } = *anomalies;
+    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys } = *anomalies;
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
         out.line(&format!("{writes}: acknowledged, but the key's last read found an older value"));
@@ -75,8 +75,13 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
         out.line(&format!("{}: the value had been out of date{age}", counted(stale_reads, "stale read")));
     }
 
-    let kinds = [(lost_writes, "lost writes"), (vanished_values, "vanished values"), (stale_reads, "stale reads")];
-    let absent = Vec::from_iter(kinds.into_iter().filter(|(count, _)| *count == 0).map(|(_, kind)| kind));
+    // A key that was not read may hide any loss.
+    let kinds = [
+        (lost_writes == 0 && unread_keys == 0, "lost writes"),
+        (vanished_values == 0 && unread_keys == 0, "vanished values"),
+        (stale_reads == 0, "stale reads"),
+    ];
+    let absent = Vec::from_iter(kinds.into_iter().filter(|(is_absent, _)| *is_absent).map(|(_, kind)| kind));
     if !absent.is_empty() {
         out.dim(&format!("none found: {}", absent.join(", ")));
     }

@@ -33,7 +33,9 @@ fn last_read_shows_lost_writes() {
 #[test]
 fn no_loss_is_certain_without_last_read() {
     let unread = ended(Outcome::Failed, read(0, 7, 8));
-    assert_eq!(counts(&[write(1, 1, 2), write(2, 3, 4), read(1, 5, 6), unread]), [1, 0, 0]);
+    let history = [write(1, 1, 2), write(2, 3, 4), read(1, 5, 6), unread];
+    assert_eq!(counts(&history), [1, 0, 0]);
+    assert_eq!([2, 3, 4].map(|length| anomalies(&history[..length]).unread_keys), [1, 0, 1]);
 }
 
 #[test]

@@ -164,9 +164,15 @@ pub fn comparison(runs: &[(&str, String, Verdict)]) -> Response {
             Figure::new("linearizable", "linearizable", is_linearizable, word),
         ]
     };
-    let remark = "Each row is one run on one machine. A run can show a loss, but cannot prove that there is none.";
+    let mut remarks = vec![
+        "Each row is one run on one machine. A run can show a loss, but cannot prove that there is none.".to_owned(),
+    ];
+    for (engine, _, verdict) in runs.iter().filter(|(.., verdict)| verdict.anomalies.unread_keys > 0) {
+        let keys = counted(verdict.anomalies.unread_keys, "key");
+        remarks.push(format!("On {engine}, {keys} could not be read at the end, so more writes may be lost."));
+    }
     let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
-    table(headline, "rows", runs.iter().map(row).collect(), vec![remark.to_owned()])
+    table(headline, "rows", runs.iter().map(row).collect(), remarks)
 }
 
 fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Response {
