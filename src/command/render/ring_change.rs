@@ -20,7 +20,7 @@ pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
 /// Shows the removal of live nodes whose keys could not be counted.
 pub(super) fn handed_over(out: &mut TextWriter, nodes: &[String], pairs: &[PairReport], took: Time) {
     out.lead(&nodes_removed(nodes));
-    transfers(out, pairs, "key");
+    transfers(out, pairs, "copy");
     out.dim(&TimeBase::Wall.timespan(took));
 }
 
@@ -41,7 +41,7 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
         if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
             out.line(&format!("{} in all", bytes(plan.bytes())));
             for (role, node) in [("sender", sender), ("receiver", receiver)] {
-                out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "key"), bytes(node.bytes)));
+                out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "copy"), bytes(node.bytes)));
             }
         }
         let (_, before) = plan.balance_before;
@@ -100,7 +100,7 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
         out.line(&format!("keys that {moved}: {}", keys.join(" ")));
     }
 
-    transfers(out, &report.pairs, "key");
+    transfers(out, &report.pairs, "copy");
     if !report.is_remote {
         out.line(&format!("{} {moved} between the other nodes", counted(report.between_others, "key")));
     }
