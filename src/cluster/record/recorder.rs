@@ -124,6 +124,11 @@ impl Recorder {
             }
             Observation::Received(node) => {
                 if let Some(write) = self.pending_write.take() {
+                    // Slow motion shows a typed write, and the count of copies must not lag behind it.
+                    if self.logs.commits_left > 0 {
+                        self.state.figures_limit.has_changed = true;
+                        self.state.record_figures(world, &mut self.tape, true);
+                    }
                     self.after_request(world, node, write);
                 }
                 self.after_agent(world);

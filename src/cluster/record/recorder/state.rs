@@ -76,8 +76,8 @@ impl StateRecorder {
         self.views_limit.has_changed = true;
     }
 
-    /// Records the figures and views that have changed, as often as their limits allow.
-    pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+    /// Records the figures that have changed, as often as their limit allows.
+    pub fn record_figures(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         let label = |id| world.shared_label(id);
         self.figures_limit.run(world.now, is_forced, || {
             let figures = world.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
@@ -86,7 +86,13 @@ impl StateRecorder {
                 figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)),
             )
         });
+    }
 
+    /// Records the figures and views that have changed, as often as their limits allow.
+    pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        self.record_figures(world, tape, is_forced);
+
+        let label = |id| world.shared_label(id);
         self.views_limit.run(world.now, is_forced, || {
             let old = std::mem::take(&mut self.views);
             // Nodes with equal views share one event.
