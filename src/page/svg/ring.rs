@@ -3,7 +3,7 @@
 //! | module | draws |
 //! |---|---|
 //! | `file` | whole files |
-//! | `movement`, `flow` | a join or a removal: the keys that move, and the ribbons between the nodes |
+//! | `movement`, `strip`, `flow` | a join or a removal: the keys that move, the reason, and the ribbons between the nodes |
 //! | `walk` | the way from a key to its replicas, with a magnifier if it is short |
 //! | `dial` | the ring itself: an arc and a bead for each token, and a dot for each key |
 //! | `drawing` | shapes and text |
@@ -15,6 +15,7 @@ mod drawing;
 pub mod file;
 mod flow;
 pub mod movement;
+mod strip;
 #[cfg(test)]
 mod tests;
 pub mod walk;

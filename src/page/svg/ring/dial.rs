@@ -36,6 +36,11 @@ impl Dial {
         Dial { tokens: ring.tokens().collect(), ring, members }
     }
 
+    /// Returns the number of nodes.
+    pub(super) fn size(&self) -> usize {
+        self.members.len()
+    }
+
     pub(super) fn name(&self, node: NodeId) -> &str {
         self.members.get(&node).map_or("", |it| &it.member.label)
     }
@@ -69,8 +74,7 @@ impl Dial {
                 drawing.stroke("sheet", 1.5, &line(&cut));
                 bead_on_stalk(&mut drawing, (turn(*token), place), self.name(*node), self.hue(*node), false);
             }
-        }
-        if self.tokens.len() > MAX_BEADS {
+        } else {
             drawing.text((203.0, 196.0), "minor right dim", "an arc is a virtual node");
         }
         let shares =

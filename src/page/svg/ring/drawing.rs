@@ -58,7 +58,7 @@ pub fn hue_class(hue: Option<u8>) -> String {
 }
 
 /// Returns the number at the end of a node's name, or its first letters.
-fn initials(name: &str) -> &str {
+pub fn initials(name: &str) -> &str {
     match name.bytes().rev().take(3).take_while(u8::is_ascii_digit).count() {
         0 => name.get(..2).unwrap_or(name),
         digits => &name[name.len() - digits..],

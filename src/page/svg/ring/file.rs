@@ -97,12 +97,15 @@ pub fn last_movement(recording: &Recording) -> Option<String> {
     })?;
 
     let mut drawing = Drawing::default();
-    let height = 490.0 + panels[0].size.1;
+    let strip_top = 490.0 + panels[0].flow_size.1;
+    let height = strip_top + if panels[0].strip.is_empty() { 30.0 } else { 150.0 };
     for (nth, panel) in panels.iter().enumerate() {
         let left = PANEL_WIDTH * nth as f64;
         heading(&mut drawing, left, &panel.title, &panel.subtitle);
         place(&mut drawing, (left + PANEL_WIDTH / 2.0, 270.0), 0.9, &panel.dial);
-        place(&mut drawing, (left + (PANEL_WIDTH - panel.size.0) / 2.0 + 15.0, 470.0), 1.0, &panel.flow);
+        place(&mut drawing, (left + (PANEL_WIDTH - panel.flow_size.0) / 2.0 + 15.0, 470.0), 1.0, &panel.flow);
+        drawing.text((left + PANEL_WIDTH / 2.0, strip_top), "centred ink", panel.reason);
+        place(&mut drawing, (left + (PANEL_WIDTH - panel.strip_size.0) / 2.0, strip_top + 18.0), 1.0, &panel.strip);
         if nth > 0 {
             drawing.stroke("rule", 1.0, &format!("M{left} 24V{}", height - 24.0));
         }

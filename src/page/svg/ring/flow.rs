@@ -48,7 +48,7 @@ impl<'a> Flow<'a> {
     }
 
     pub fn size(&self) -> (f64, f64) {
-        (CARD_WIDTH + TIP + MAX_BULGE + 50.0, PITCH * self.cards.len() as f64)
+        (CARD_WIDTH + TIP + MAX_BULGE + 50.0, PITCH * self.cards.len() as f64 + LEGEND)
     }
 
     /// Returns the numbers of keys that leave a card and that reach it.
@@ -68,10 +68,18 @@ impl<'a> Flow<'a> {
         let mut drawing = Drawing::default();
         self.draw_ribbons(&mut drawing, (CARD_HEIGHT - 8.0) / most(|_, (gone, come)| gone + come));
         // The bars get the room that the longest counts leave.
-        let fullest = most(|stayed, (gone, come)| stayed + gone.max(come));
+        let fullest = most(|stayed, (gone, come)| gone + stayed + come);
         let bar_scale = (CARD_WIDTH - 52.0 - 20.0 * grouped(fullest as u64).len() as f64).max(40.0) / fullest;
         for card in 0..self.cards.len() {
             self.draw_card(&mut drawing, card, bar_scale, if has_one_replica { "keys" } else { "primaries" });
+        }
+
+        let y = PITCH * self.cards.len() as f64 + LEGEND / 2.0;
+        for (x, class, word) in
+            [(10.0, "outline dim", "leave"), (90.0, "fill h0", "stay"), (165.0, "fill ink", "arrive")]
+        {
+            drawing.rectangle((x, y - 5.0), (16.0, 10.0), 0.0, class);
+            drawing.text((x + 21.0, y), "minor dim", word);
         }
         drawing
     }
@@ -89,15 +97,13 @@ impl<'a> Flow<'a> {
         drawing.text((CARD_WIDTH - 9.0, top + 41.0), "bold right ink counts", &counts);
         drawing.text((CARD_WIDTH - 9.0, top + 18.0), "minor right dim", unit);
 
-        // The upper bar is the time before. Its hollow part leaves, and the coloured part of the lower bar arrives.
-        let kept = stayed as f64 * scale;
-        for (y, keys, class) in
-            [(34.0, gone, "outline dim".to_owned()), (43.0, come, format!("fill grows {}", hue_class(*hue)))]
-        {
-            drawing.rectangle((10.0, top + y), (kept, 6.0), 0.0, "fill h0");
+        let arrive = format!("fill grows {}", hue_class(*hue));
+        let mut x = 10.0;
+        for (keys, class) in [(gone, "outline dim"), (stayed, "fill h0"), (come, &arrive)] {
             if keys > 0 {
-                drawing.rectangle((10.0 + kept, top + y), (keys as f64 * scale, 6.0), 0.0, &class);
+                drawing.rectangle((x, top + 36.0), (keys as f64 * scale, 10.0), 0.0, class);
             }
+            x += keys as f64 * scale;
         }
         drawing.add("</g>");
     }
@@ -169,6 +175,8 @@ const CARD_WIDTH: f64 = 250.0;
 const CARD_HEIGHT: f64 = 56.0;
 /// The distance from one card to the next.
 const PITCH: f64 = 64.0;
+/// The height of the legend below the cards.
+const LEGEND: f64 = 18.0;
 /// The length of the tip of a ribbon.
 const TIP: f64 = 10.0;
 /// The distance from the cards to the middle of the longest ribbon.

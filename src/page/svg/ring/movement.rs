@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::dial::{Dial, MAX_ARCS, MAX_BEADS, RADIUS, WIDTH, bead_on_stalk, bead_places, dot, dot_legend, dot_size};
 use super::drawing::{Drawing, arc, hue_class, listed, turn};
 use super::flow::{Card, Flow};
+use super::strip::{STRIP_SIZE, Strip};
 use crate::api::recording::{Movement, RingMember};
 use crate::command::numbers::{counted, grouped, percent};
 use crate::types::NodeId;
@@ -19,11 +20,16 @@ use crate::types::NodeId;
 pub struct Panel {
     pub title: String,
     pub subtitle: String,
+    /// The reason why so many keys move, in a sentence.
+    pub reason: &'static str,
+    /// The drawing of that reason, and its size. It is empty if the nodes have no hues.
+    pub strip: String,
+    pub strip_size: (f64, f64),
     /// The drawing of the ring.
     pub dial: String,
     /// The drawing of the nodes with the ribbons between them, and its size.
     pub flow: String,
-    pub size: (f64, f64),
+    pub flow_size: (f64, f64),
 }
 
 /// Draws the change on the ring, and then under `hash mod N` if the comparison says anything.
@@ -35,23 +41,40 @@ pub fn panels(movement: &Movement) -> Vec<Panel> {
     let flows = &flows[..1 + usize::from(movement.is_comparable)];
 
     let panel = |(nth, flow): (usize, &Flow)| {
-        let (title, subtitle) = if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
-        let mut dial = if nth == 0 { change.ranges() } else { Drawing::default() };
-        if nth == 1 {
-            dial.stroke("rule", 1.5, &arc(0.0, 1.0, RADIUS));
-        }
+        let Parts { title, subtitle, reason, strip, mut dial } =
+            if nth == 0 { change.on_ring(flow) } else { change.by_modulo(flow) };
         change.dots(&mut dial, nth);
         dial.text((0.0, -10.0), "huge bold centred ink", &percent(flow.moved() as f64 / flow.keys() as f64));
         let what = if movement.replicas == 1 { "of the keys move" } else { "get a new primary" };
         dial.text((0.0, 28.0), "centred dim", what);
-        Panel { title, subtitle, dial: dial.0, flow: flow.draw(flows, movement.replicas == 1).0, size: flow.size() }
+        Panel {
+            title,
+            subtitle,
+            reason,
+            strip: strip.map(|strip| strip.draw(&change.dials).0).unwrap_or_default(),
+            strip_size: STRIP_SIZE,
+            dial: dial.0,
+            flow: flow.draw(flows, movement.replicas == 1).0,
+            flow_size: flow.size(),
+        }
     };
     flows.iter().enumerate().map(panel).collect()
+}
+
+/// The parts of a panel in which the placements differ.
+struct Parts {
+    title: String,
+    subtitle: String,
+    reason: &'static str,
+    strip: Option<Strip>,
+    dial: Drawing,
 }
 
 struct Change<'a> {
     movement: &'a Movement,
     is_join: bool,
+    /// The rings before and after.
+    dials: [Dial; 2],
     /// The members of the larger ring, in the order of their numbers.
     everyone: Vec<&'a RingMember>,
     /// Those that join or leave.
@@ -66,7 +89,12 @@ impl Change<'_> {
         let mut everyone: Vec<&RingMember> = larger.iter().collect();
         everyone.sort_by_key(|it| it.member.id);
         let changed = everyone.iter().copied().filter(|it| !smaller.contains(it)).collect();
-        Change { movement, is_join, everyone, changed }
+        let dials = [before, after].map(|members| Dial::new(members, 1));
+        Change { movement, is_join, dials, everyone, changed }
+    }
+
+    fn is_large(&self) -> bool {
+        self.everyone.iter().all(|it| it.hue.is_none())
     }
 
     fn has_changed(&self, node: NodeId) -> bool {
@@ -81,8 +109,7 @@ impl Change<'_> {
 
     /// Returns a card for each node, or in a large cluster for each of those two groups; and the card of each node.
     fn cards(&self) -> (Vec<Card>, BTreeMap<NodeId, usize>) {
-        let is_large = self.everyone.iter().all(|it| it.hue.is_none());
-        let groups: Vec<Vec<&RingMember>> = if is_large {
+        let groups: Vec<Vec<&RingMember>> = if self.is_large() {
             let others = self.everyone.iter().copied().filter(|it| !self.has_changed(it.member.id));
             vec![others.collect(), self.changed.clone()]
         } else {
@@ -104,7 +131,7 @@ impl Change<'_> {
         (groups.iter().map(card).collect(), card_of.collect())
     }
 
-    fn on_ring(&self, flow: &Flow) -> (String, String) {
+    fn on_ring(&self, flow: &Flow) -> Parts {
         let names = Vec::from_iter(self.changed.iter().map(|it| &*it.member.label));
         let who = if names.len() <= 3 { listed(&names) } else { format!("{} nodes", names.len()) };
         let (verb, direction) = match (self.is_join, names.len()) {
@@ -128,19 +155,33 @@ impl Change<'_> {
         if self.movement.lost_keys > 0 {
             subtitle = format!("Lost with {who}: the newest version of {}.", counted(self.movement.lost_keys, "key"));
         }
-        (title, subtitle)
+        let reason = if self.is_join {
+            "A new virtual node takes over only the arc before it."
+        } else {
+            "Each arc of a node that leaves goes to the next node."
+        };
+        let strip = if self.is_large() { None } else { Strip::on_ring(&self.dials) };
+        Parts { title, subtitle, reason, strip, dial: self.ranges() }
     }
 
-    fn by_modulo(&self, flow: &Flow) -> (String, String) {
-        let [before, after] = [&self.movement.before, &self.movement.after].map(Vec::len);
-        let title = format!("With hash mod N: {} of {}", grouped(flow.moved()), counted(flow.keys(), "key"));
-        (title, format!("From mod {before} to mod {after}, keys also move between the other nodes."))
+    fn by_modulo(&self, flow: &Flow) -> Parts {
+        let Movement { before, after, .. } = self.movement;
+        let [old, new] = [before.len(), after.len()];
+        let mut dial = Drawing::default();
+        dial.stroke("rule", 1.5, &arc(0.0, 1.0, RADIUS));
+        Parts {
+            title: format!("With hash mod N: {} of {}", grouped(flow.moved()), counted(flow.keys(), "key")),
+            subtitle: format!("From mod {old} to mod {new}, keys also move between the other nodes."),
+            reason: "The nodes take the hashes in turn, so most get another node.",
+            strip: if self.is_large() { None } else { Strip::by_modulo([before, after]) },
+            dial,
+        }
     }
 
     /// Draws a grey ring. The ranges with a new primary stand out, above a stripe of the old one.
     fn ranges(&self) -> Drawing {
-        let [old, new] = [&self.movement.before, &self.movement.after].map(|members| Dial::new(members, 1));
-        let larger = if self.is_join { &new } else { &old };
+        let [old, new] = &self.dials;
+        let larger = if self.is_join { new } else { old };
         let mut drawing = Drawing::default();
         drawing.stroke("h0 faint", WIDTH, &arc(0.0, 1.0, RADIUS));
 
@@ -152,7 +193,7 @@ impl Change<'_> {
             let (from, to) = larger.range(*index);
             // A range that is thinner than a line would not be seen.
             let from = from.min(to - 0.0006);
-            for ((dial, radius), paths) in [(&old, RADIUS - 6.0), (&new, RADIUS + 4.0)].into_iter().zip(&mut paths) {
+            for ((dial, radius), paths) in [(old, RADIUS - 6.0), (new, RADIUS + 4.0)].into_iter().zip(&mut paths) {
                 let hue = dial.primary(larger.tokens[*index].0).and_then(|node| self.hue(node));
                 paths.entry(hue).or_default().push_str(&arc(from, to, radius));
             }

@@ -2,6 +2,7 @@ use proptest::prelude::*;
 
 use super::dial::{BEAD_GAP, BEAD_ORBIT, Dial, bead_places};
 use super::drawing::spread;
+use super::strip::Strip;
 use super::walk;
 use crate::api::recording::{KeySample, RingMember};
 use crate::ring::Member;
@@ -43,6 +44,20 @@ fn walk_skips_nodes_that_it_has_met() {
     assert_eq!(walk.replicas, [("node5".to_owned(), 5), ("node1".to_owned(), 1), ("node2".to_owned(), 2)]);
     let labels = walk.svg.split(['<', '>']).filter(|text| ["1st", "2nd", "3rd", "skip"].contains(text));
     assert_eq!(Vec::from_iter(labels), ["1st", "2nd", "skip", "3rd"]);
+}
+
+#[test]
+fn strips_show_the_hashes_that_move() {
+    let [three, four] = [3, 4].map(|nodes| members((1..=nodes).map(|id| (id, 128))));
+    let rows = |strip: Option<Strip>| {
+        let columns = strip.unwrap().columns;
+        [0, 1].map(|row| String::from_iter(columns.iter().map(|column| column.nodes[row].0.to_string())))
+    };
+    assert_eq!(rows(Strip::by_modulo([&three, &four])), ["123123123123", "123412341234"]);
+
+    let [before, after] = rows(Strip::on_ring(&[&three, &four].map(|members| Dial::new(members, 1))));
+    assert_eq!(after, format!("{}4{}", &before[..1], &before[2..]));
+    assert_eq!(before[1..2], before[2..3], "the new arc was a part of the next one");
 }
 
 proptest! {

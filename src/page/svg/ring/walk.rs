@@ -123,7 +123,11 @@ impl Walker<'_> {
         self.drawing.polygon("ink", &head);
         self.drawing.stroke("ink", 1.0, &line(&[polar(start, 74.0), polar(start, 100.0)]));
         self.drawing.text((0.0, -8.0), "major bold centred ink", &short(self.key.bytes(), 11));
-        self.drawing.text((0.0, 16.0), "minor centred dim", &format!("hash {:04x}…", self.key.token().0 >> 48));
+        self.drawing.text((0.0, 16.0), "minor centred dim", &self.hash());
+    }
+
+    fn hash(&self) -> String {
+        format!("hash {:04x}…", self.key.token().0 >> 48)
     }
 
     /// Draws the walk as a straight band, in a lens in the centre.
@@ -158,6 +162,7 @@ impl Walker<'_> {
         self.drawing.polygon("ink", &[(LENS_END, 32.0), (LENS_END - 9.0, 27.5), (LENS_END - 9.0, 36.5)]);
         self.drawing.diamond((LENS_START, 32.0));
         self.drawing.text((LENS_START - 4.0, 52.0), "bold ink", &short(self.key.bytes(), 14));
+        self.drawing.text((LENS_START + 8.0, 69.0), "minor dim", &self.hash());
         let times = (scale / (TAU * RADIUS)).round() as u64;
         self.drawing.text((0.0, -68.0), "minor centred dim", &format!("magnified {}×", grouped(times)));
     }

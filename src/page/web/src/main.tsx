@@ -2,7 +2,7 @@
 import { effect } from "@preact/signals";
 import { render } from "preact";
 import { onKey } from "./keyboard";
-import { Actions } from "./panels/Actions";
+import { Actions, LessonButtons } from "./panels/Actions";
 import { Caption } from "./panels/Caption";
 import { Diagram } from "./panels/Diagram";
 import { Findings } from "./panels/Findings";
@@ -11,7 +11,7 @@ import { NodeDetails, NodeList } from "./panels/NodeDetails";
 import { Prompt } from "./panels/Prompt";
 import { Sliders } from "./panels/Sliders";
 import { Notice, Timeline } from "./panels/Timeline";
-import { Transcript } from "./panels/Transcript";
+import { LastEntry, Transcript } from "./panels/Transcript";
 import { Picture } from "./picture/Picture";
 import { data, heading } from "./player";
 import { connect } from "./server";
@@ -38,6 +38,7 @@ function Page() {
       <Header />
       <main class={data.mode}>
         <section class="stage" aria-label="Cluster">
+          <LastEntry />
           <Caption />
           <Picture />
           {data.mode === "live" && <Sliders />}
@@ -55,6 +56,7 @@ function Page() {
           {recorded && <Timeline />}
           {data.mode === "live" && (
             <section class="console" aria-label="Prompt">
+              <LessonButtons />
               <Notice />
               <Prompt />
             </section>

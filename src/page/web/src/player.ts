@@ -2,7 +2,7 @@
 import { batch, computed, effect, signal } from "@preact/signals";
 import { clusterAt } from "./model/cluster";
 import { clamp } from "./model/numbers";
-import { Pace } from "./model/pace";
+import { MOVE, Pace } from "./model/pace";
 import { type Entry, Run } from "./model/run";
 import type { PageData, Recording, Update } from "./recording";
 
@@ -82,8 +82,16 @@ const positionsOf = (events: Entry[]) => events.map((event) => pace.value.at[eve
 
 export const step = (direction: Direction) => seekAmong(pace.value.stops, direction);
 export const stepMark = (direction: Direction) => seekAmong(positionsOf(marks.value), direction);
-export const stepCommand = (direction: Direction) =>
-  seekAmong(positionsOf(run.value.all("answer", "say", "question", "exercise")), direction);
+
+/** A join or a removal is a stop too: the next request of the same command would take its place in the picture. */
+export function stepCommand(direction: Direction) {
+  const arrivals = positionsOf(run.value.all("moved")).map((start) => start + MOVE);
+  const stops = [...positionsOf(run.value.all("answer", "say", "question", "exercise")), ...arrivals];
+  seekAmong(
+    stops.sort((a, b) => a - b),
+    direction,
+  );
+}
 
 export function changeRate(direction: Direction) {
   rate.value = RATES[RATES.indexOf(rate.value) + direction] ?? rate.value;

@@ -74,7 +74,19 @@ export interface Layers {
   arcs: { svg: string; shares: [node: string, percent: string][] };
   dots: { svg: string };
   walk: { svg: string; hash: string; replicas: [node: string, hue: number][] };
-  moved: { panels: { title: string; subtitle: string; dial: string; flow: string; size: [number, number] }[] };
+  moved: { panels: Placement[] };
+}
+
+/** A join or a removal under one placement. */
+export interface Placement {
+  title: string;
+  subtitle: string;
+  reason: string;
+  strip: string;
+  strip_size: [number, number];
+  dial: string;
+  flow: string;
+  flow_size: [number, number];
 }
 
 /** The ring as it would be with other settings. */

@@ -32,6 +32,8 @@ function media(query: string) {
 }
 
 export const reducedMotion = media("(prefers-reduced-motion: reduce)");
+/** The width below which layout.css puts the transcript under the picture. */
+export const narrow = media("(width <= 700px)");
 export const dark = media("(prefers-color-scheme: dark)");
 effect(() => void document.documentElement.classList.toggle("dark", dark.value));
 

@@ -149,6 +149,27 @@ pageTest("keys travel with the time line, and take their new hue on arrival", as
   assert.notEqual(frames[0][1], frames.at(-1)[1]);
 });
 
+pageTest("PageDown stops at a join, whose strips show why the keys move", async (page) => {
+  await page.goto(save("-c", "fill 200; addnode node4; get key1"));
+  const strips = new Set();
+  while ((await timeLine(page).inputValue()) !== "10000") {
+    await page.keyboard.press("PageDown");
+    strips.add(await page.locator(".strip").count());
+  }
+  assert.deepEqual([...strips], [0, 2]);
+});
+
+pageTest("a card counts a copy as soon as it shows its value", async (page) => {
+  await page.goto(save("-c", "put apple red"));
+  const seen = new Set();
+  while ((await timeLine(page).inputValue()) !== "10000") {
+    await page.keyboard.press("ArrowRight");
+    for (const count of await page.locator(".node", { hasText: "red" }).locator(".count").allTextContents())
+      seen.add(count);
+  }
+  assert.deepEqual([...seen], ["1 copy"]);
+});
+
 pageTest("a request begins and ends at the client, also with five replicas", async (page) => {
   await page.goto(save("--nodes", "5", "--replicas", "5", "-c", "put apple red --consistency all"));
   const seen = [];
@@ -279,5 +300,21 @@ pageTest("each window has the ring, the play button and the prompt, and cuts no 
           .map((it) => it.textContent),
       );
     assert.deepEqual(cut, [], `at ${width}`);
+  }
+});
+
+pageTest("on a phone, a question and an error stay in sight while one types", async (page, t) => {
+  await page.setViewportSize({ width: 390, height: 844 });
+  await openUi(page, t);
+  for (const [line, text] of [
+    ["lesson 1", "What happens to apple"],
+    ["leave; kill node9", "KV-E"],
+  ]) {
+    await page.locator("#prompt").pressSequentially(line);
+    await page.keyboard.press("Enter");
+    await skipTo(page, ".last-entry", text);
+    const box = await page.locator(".last-entry").boundingBox();
+    assert.ok(box.y > 0 && box.y + box.height < (await page.locator(".dock").boundingBox()).y, line);
+    assert.equal((await page.innerText("body")).split(text).length, 2, "the text is shown once");
   }
 });

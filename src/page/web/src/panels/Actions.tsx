@@ -50,6 +50,16 @@ function unusedName(): string {
   return `node${number}`;
 }
 
+export const LessonButtons = () =>
+  lesson.value ? (
+    <div class="buttons lesson">
+      <b>Lesson</b>
+      {LESSON_COMMANDS[lesson.value].map((line) => (
+        <CommandButton line={line} run={sendInPresent} />
+      ))}
+    </div>
+  ) : null;
+
 export function Actions() {
   const latency = useSignal(false);
   // The text of a long key is cut.
@@ -62,14 +72,6 @@ export function Actions() {
         <p class="task">
           <Prose text={run.value.all("exercise").at(-1)?.text ?? ""} />
         </p>
-      )}
-      {lesson.value && (
-        <div class="buttons">
-          <b>Lesson</b>
-          {LESSON_COMMANDS[lesson.value].map((line) => (
-            <CommandButton line={line} run={sendInPresent} />
-          ))}
-        </div>
       )}
       <div class="buttons">
         {buttons([`put ${quoted(key)} ${nextValue}`, `get ${quoted(key)}`, "advance 1s", `addnode ${unusedName()}`])}

@@ -4,7 +4,7 @@ import { acknowledgements, type Operation } from "../model/run";
 import { cluster, data, index, playing, run } from "../player";
 import { focus, movement, titleMark } from "../scene";
 import { chosenKey, closedMove, draft, panel } from "../view";
-import { classes, Prose, WhyButton, words } from "./parts";
+import { classes, WhyButton, words } from "./parts";
 import { DraftCommand } from "./Sliders";
 import { title } from "./title";
 
@@ -21,26 +21,18 @@ function shownOperation(): Operation | undefined {
 }
 
 export function Caption() {
-  const { problem, latest } = cluster.value;
+  const { problem } = cluster.value;
   const operation = shownOperation();
   return (
-    <>
-      {/* Only a narrow window shows it here. Its transcript is below the picture. */}
-      {latest && ["say", "question", "exercise"].includes(latest.type) && "text" in latest && (
-        <p class="narration" aria-hidden="true">
-          <Prose text={latest.text} />
-        </p>
-      )}
-      <div class="caption">
-        <div aria-live={playing.value ? "off" : "polite"}>
-          <h2 class={classes({ wrong: titleMark.value })} title={focus.value && `hash ${focus.value.hash}`}>
-            {title()} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
-          </h2>
-          <p class="details-line">{draft.value ? <DraftCommand /> : <Details />}</p>
-        </div>
-        {operation && <Quorum operation={operation} />}
+    <div class="caption">
+      <div aria-live={playing.value ? "off" : "polite"}>
+        <h2 class={classes({ wrong: titleMark.value })} title={focus.value && `hash ${focus.value.hash}`}>
+          {title()} {problem && (titleMark.value || problem.kind === "failed") && <WhyButton mark={problem} />}
+        </h2>
+        <p class="details-line">{draft.value ? <DraftCommand /> : <Details />}</p>
       </div>
-    </>
+      {operation && <Quorum operation={operation} />}
+    </div>
   );
 }
 

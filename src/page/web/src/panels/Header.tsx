@@ -86,8 +86,8 @@ function Help() {
             you have met.
           </p>
           <p>
-            A card is a node: its bar counts its copies, and its pill is its value of the key. ★ marks the leader. Click
-            a card to open it. Small dots on the wires are gossip and other messages. Red means a fault.
+            A card is a node: its bar counts its copies, and its pill is its value of the key. Click a card to open it.
+            Small dots on the wires are gossip and other messages. Red means a fault.
           </p>
           <p>The recording has only a sample of the simulated clients' writes. A node shows its last recorded value.</p>
           <h2>The time line</h2>

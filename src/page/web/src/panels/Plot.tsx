@@ -5,7 +5,7 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { counted, number } from "../model/text";
 import { messagesBefore } from "../model/traffic";
-import { index, marks, pace, position, run } from "../player";
+import { index, pace, position, run } from "../player";
 import { theme } from "../view";
 import { useSize } from "./parts";
 
@@ -110,10 +110,12 @@ function Messages() {
 /** The counts up to the position. */
 function Totals() {
   const past = counts.value.filter((count) => count.index <= index.value);
-  // Counts come at the end of their span. The marks since then are in sight already.
-  const recent = marks.value.filter((mark) => mark.index > (past.at(-1)?.index ?? -1) && mark.index <= index.value);
+  // Counts come at the end of their span. The answers and marks since then are in sight already.
+  const recent = run.value.events
+    .slice((past.at(-1)?.index ?? -1) + 1, index.value + 1)
+    .map((event) => (event.type === "mark" ? event.kind : event.type === "end" && event.outcome === "ok" && "ok"));
   const sum = (field: "ok" | "failed" | "stale" | "lost") =>
-    past.reduce((sum, count) => sum + count[field], 0) + recent.filter((mark) => mark.kind === field).length;
+    past.reduce((sum, count) => sum + count[field], 0) + recent.filter((kind) => kind === field).length;
   return (
     <p class="totals">
       {number(sum("ok"))} ok, {number(sum("failed"))} failed, {counted(sum("stale"), "stale read")},{" "}

@@ -3,8 +3,9 @@ import { computed } from "@preact/signals";
 import { countWhile } from "../model/numbers";
 import type { Entry } from "../model/run";
 import { seconds } from "../model/text";
-import { data, index, pace, run, seekEvent } from "../player";
+import { cluster, data, index, pace, run, seekEvent } from "../player";
 import { titleMark } from "../scene";
+import { narrow } from "../view";
 import { Scenarios } from "./Actions";
 import { Figure } from "./Findings";
 import { Exercise, Question } from "./Lesson";
@@ -31,6 +32,21 @@ const entries = computed(() =>
 );
 const passed = computed(() => countWhile(entries.value, (event) => event.index <= index.value));
 
+/** On a phone the transcript is out of sight. So its last entry stands above the picture, unless that shows it. */
+const raised = computed(() => {
+  const last = narrow.value ? entries.value[passed.value - 1] : undefined;
+  if (!last || last.type === "command" || last.type === "mark" || last.type === "chapter") return undefined;
+  const isInPicture = last.type === "answer" && last.ok && cluster.value.latest !== cluster.value.command;
+  return isInPicture ? undefined : last;
+});
+
+export const LastEntry = () =>
+  raised.value ? (
+    <div class="last-entry current" role="log" aria-label="Latest text" tabIndex={0}>
+      <Line event={raised.value} />
+    </div>
+  ) : null;
+
 export function Transcript() {
   const past = entries.value.slice(0, passed.value).slice(-MAX_PAST);
   // Of the future only commands are shown: answers would give a question away.
@@ -47,7 +63,7 @@ export function Transcript() {
           key={passed.value - past.length + i}
           class={classes({ current: i === past.length - 1, future: i >= past.length })}
         >
-          <Line event={event} />
+          {event !== raised.value && <Line event={event} />}
         </div>
       ))}
     </div>
@@ -64,7 +80,6 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
           <pre
             class={classes({ answer: true, error: !event.ok, aligned: COLUMNS.test(event.text) })}
             style={{ "--columns": columns(event.text) }}
-            ref={data.mode === "live" && !event.ok && event === entries.value.at(-1) ? reveal : undefined}
           >
             {words(event.text)}
           </pre>
@@ -95,10 +110,6 @@ function Line({ event }: { event: (typeof entries.value)[number] }) {
       );
   }
 }
-
-/** On a phone the transcript is below the picture, where nobody would see an error. */
-const reveal = (element: HTMLElement | null) =>
-  void (element && requestAnimationFrame(() => element.scrollIntoView({ block: "nearest" })));
 
 function Command({ event }: { event: Entry<"command"> }) {
   const [, verb, key, rest] =

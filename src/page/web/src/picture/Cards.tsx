@@ -133,6 +133,7 @@ function Face({
   value,
   overwritten,
 }: Appearance) {
+  const roles = [coordinator && "coordinator", rank === RANKS[0] && "primary", leader && "★ leader"].filter(Boolean);
   return (
     <>
       <span class="facts">
@@ -140,8 +141,9 @@ function Face({
           <Badge name={name} hue={hue} />
           <b class="name">{name}</b>
           {rank && <span class="rank">{rank}</span>}
-          {leader && <span aria-label="leader">★</span>}
-          {coordinator ? <span class="role">coordinator</span> : leader && <span class="role">leader</span>}
+          {roles.map((role) => (
+            <span class="role">{role}</span>
+          ))}
         </span>
         <span class="line">
           {condition && <b class="condition">{condition}</b>}

@@ -10,6 +10,7 @@ import { Board } from "./Board";
 import { select } from "./Cards";
 
 const RING_BOX = "-205 -205 410 410";
+const box = (size: [number, number]) => `0 0 ${size.join(" ")}`;
 
 export const Picture = () => (
   <div class="scene">
@@ -17,7 +18,10 @@ export const Picture = () => (
       <Movement />
     ) : (
       <div class="cluster">
-        <Ring />
+        <figure>
+          <Ring />
+          <Rule />
+        </figure>
         <Board />
       </div>
     )}
@@ -47,6 +51,19 @@ function Ring() {
   );
 }
 
+/** Says how to read the ring. */
+function Rule() {
+  const replicas = focus.value?.replicas.length;
+  const nodes = replicas === 1 ? "node clockwise holds" : `${replicas} different nodes clockwise hold`;
+  return (
+    <figcaption>
+      {replicas
+        ? `◆ A key's hash is its place on the ring. The next ${nodes} it.`
+        : "A key's hash is its place on the ring. The arc there has the hue of its primary."}
+    </figcaption>
+  );
+}
+
 /** The part of the way that the keys have travelled. */
 const progress = computed(() =>
   reducedMotion.value || !movement.value
@@ -66,13 +83,21 @@ function Movement() {
       class={classes({ movement: true, single: panels.length === 1, arrived: progress.value > 0.6 })}
       style={{ "--progress": progress.value }}
     >
-      {panels.map(({ title, subtitle, dial, flow, size }, i) => (
+      {panels.map(({ title, subtitle, reason, strip, strip_size, dial, flow, flow_size }, i) => (
         <section aria-label={title}>
-          <h3 title={subtitle}>{i ? title : "On the ring"}</h3>
+          <div class="cause">
+            <h3 title={subtitle}>{i ? title : "On the ring"}</h3>
+            <p>{reason}</p>
+            {strip && (
+              <svg class="figure strip" viewBox={box(strip_size)} role="img" aria-label={reason}>
+                <Drawn svg={strip} />
+              </svg>
+            )}
+          </div>
           <svg class="figure dial" viewBox={RING_BOX} role="img" aria-label={title}>
             <Drawn svg={dial} />
           </svg>
-          <svg class="figure flow" viewBox={`0 0 ${size.join(" ")}`} role="img" aria-label={subtitle} onClick={onClick}>
+          <svg class="figure flow" viewBox={box(flow_size)} role="img" aria-label={subtitle} onClick={onClick}>
             <Drawn svg={flow} />
           </svg>
         </section>
