@@ -32,7 +32,9 @@ pub struct HybridClock {
     coordinator: NodeId,
     /// The counter of the first version in each microsecond.
     first_counter: u32,
+    /// The newest version that was issued or seen.
     last: Version,
+    has_issued_last: bool,
     /// See [`HybridClock::future`].
     future: Option<Time>,
     /// Counts the versions issued above those from the future.
@@ -42,20 +44,23 @@ pub struct HybridClock {
 impl HybridClock {
     /// Creates a clock that has seen no version.
     pub fn new(coordinator: NodeId) -> HybridClock {
-        HybridClock { coordinator, first_counter: 0, last: Version::ZERO, future: None, above_future: 0 }
+        HybridClock {
+            coordinator,
+            first_counter: 0,
+            last: Version::ZERO,
+            has_issued_last: false,
+            future: None,
+            above_future: 0,
+        }
     }
 
     /// Makes it unlikely that a restarted coordinator issues a version twice.
     ///
     /// Its log may have lost its last versions while other nodes have them, and its physical clock may be behind them.
-    /// So it counts from the random `salt`, and skips 2^16 counters after the last version that it knows.
+    /// So it counts from the random `salt`.
     pub fn restart(&mut self, salt: u16) {
         self.first_counter = u32::from(salt);
         self.above_future = u32::from(salt) << 15;
-        if self.last.coordinator == self.coordinator {
-            let end_of_block = self.last.counter | u32::from(u16::MAX);
-            self.last = self.count_on(end_of_block.checked_add(1 + self.first_counter));
-        }
     }
 
     /// Issues a version above every version issued or seen, except those from the future.
@@ -68,12 +73,17 @@ impl HybridClock {
             self.first_at(now)
         } else if last.coordinator < self.coordinator {
             self.first_at(last.time)
-        } else if last.coordinator == self.coordinator {
+        } else if self.has_issued_last {
             self.count_on(last.counter.checked_add(1))
+        } else if last.coordinator == self.coordinator {
+            // An earlier run has issued it, and perhaps its successors. So the rest of its 2^16 counters is skipped.
+            let end_of_block = last.counter | u32::from(u16::MAX);
+            self.count_on(end_of_block.checked_add(1 + self.first_counter))
         } else {
             // In that microsecond, every version of this coordinator is below `last`.
             self.count_on(None)
         };
+        self.has_issued_last = true;
         self.last
     }
 
@@ -95,8 +105,9 @@ impl HybridClock {
     pub fn observe(&mut self, now: Time, version: Version) {
         self.fall_back(now);
         self.observe_time(now, version.time);
-        if !is_from_future(version, now) {
-            self.last = self.last.max(version);
+        if version > self.last && !is_from_future(version, now) {
+            self.last = version;
+            self.has_issued_last = false;
         }
     }
 
@@ -126,6 +137,7 @@ impl HybridClock {
         if is_from_future(self.last, now) {
             self.observe_time(now, self.last.time);
             self.last = Version::ZERO;
+            self.has_issued_last = false;
             // These microseconds come a second time, and must not give the same versions.
             self.first_counter = (self.first_counter + (1 << 16)) % ABOVE_FUTURE;
         }

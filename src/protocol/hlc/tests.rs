@@ -112,6 +112,18 @@ fn restart_never_reuses_version() {
     }
 }
 
+/// The newest version in a log is not always the one that the next version follows: it may be from the future.
+#[test]
+fn two_runs_that_meet_an_own_version_late_issue_different_versions() {
+    let [first, second] = [1, 2].map(|salt| {
+        let mut clock = HybridClock::new(NodeId(4));
+        clock.restart(salt);
+        clock.observe(Time(3), version(10, 4, 7));
+        clock.next(Time(3))
+    });
+    assert_ne!(first, second);
+}
+
 const HOUR: u64 = 3_600_000_000;
 
 #[test]
