@@ -43,6 +43,10 @@ impl Node {
     pub(super) fn deliver_hints(&mut self, now: &Now) {
         let due = self.hints.due(now.monotonic, |target| self.agent.membership().is_up(target));
         for (id, Hint { target, key, entry, .. }) in due {
+            // The target would refuse it. The end of the ring change redirects the hint.
+            if !self.replica.topology().is_replica(target, key.token()) {
+                continue;
+            }
             let request = Request::Put { epoch: self.replica.topology_epoch(), key, entry, origin: Origin::Hint };
             self.send(target, RequestId::Hint { run: self.run, id }, Body::Request(request));
         }

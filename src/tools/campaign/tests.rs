@@ -158,7 +158,7 @@ const PINNED: [&str; 10] = [
     "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
     "ce6c2ef75535072d",
-    "80458fd27480a808",
+    "a417aaa4dd92c859",
     "8f7a24d16c9b1d48",
     "676b8fe94eeff5b9",
     "6a14068b10731606",
