@@ -5,7 +5,7 @@
 //! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
 //! also checked for [linearizability](crate::history::zones).
 //!
-//! A seed that fails is [shrunk](shrink), and reported with the command that replays it on any machine.
+//! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!
 //! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory. After a clear, a wrong clock,
 //! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
@@ -31,7 +31,7 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile};
+use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, seed_run::Violation};
 use crate::cluster::Cluster;
 use crate::command::numbers::grouped;
 use crate::command::render::{TextStyle, TextWriter};
@@ -159,27 +159,50 @@ pub fn run(
         bar.set_message(format!("{seeds} seeds, {ops} operations, {faults} faults"));
     });
 
-    let mut page = TextWriter::new(style);
-    if let Some((seed, violation)) = &campaign.failed {
-        bar.set_message("a seed failed: shrinking it to a smaller run with the same failure");
-        let plan = config.plan(*seed);
-        let small = shrink::shrink(&plan, violation, &seed_run::play, &|| stop.load(Ordering::Relaxed));
-        bar.finish_and_clear();
-        // Seeds are played without a trace, for speed. The report needs one, so the small plan is played again.
-        let traced = seed_run::play_with_trace(&small);
-        report::failure(&mut page, style.width, config, [&plan, &small], &traced);
-    }
     bar.finish_and_clear();
 
+    if let Some((seed, violation)) = &campaign.failed {
+        report_failure(config, style, *seed, violation, stop, if config.json { err } else { &mut *out })?;
+    }
     if config.json {
-        err.write_all(&page.into_bytes())?;
         out.write_all(&report::json(config, &campaign))?;
     } else {
+        let mut page = TextWriter::new(style);
         report::text(&mut page, config, &campaign);
         out.write_all(&page.into_bytes())?;
     }
     out.flush()?;
     Ok(campaign.status())
+}
+
+/// Prints the violation and its seed at once, and the shrunk run when it is found.
+fn report_failure(
+    config: &CampaignConfig,
+    style: TextStyle,
+    seed: u64,
+    violation: &Violation,
+    stop: &AtomicBool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let mut page = TextWriter::new(style);
+    report::violation(&mut page, config, seed, violation);
+    out.write_all(&page.into_bytes())?;
+    out.flush()?;
+
+    let bar = ProgressBar::new_spinner().with_message("shrinking it to a smaller run with the same failure");
+    let plan = config.plan(seed);
+    let play = |plan: &SeedPlan| {
+        bar.tick();
+        seed_run::play(plan)
+    };
+    let small = shrink::shrink(&plan, violation, &play, &|| stop.load(Ordering::Relaxed));
+    bar.finish_and_clear();
+
+    // Seeds are played without a trace, for speed. The report needs one, so the small plan is played again.
+    let traced = seed_run::play_with_trace(&small);
+    let mut page = TextWriter::new(style);
+    report::story(&mut page, style.width, [&plan, &small], &traced);
+    out.write_all(&page.into_bytes())
 }
 
 /// Plays the first seed with a recorder, and returns its cluster; `None` if that does not start.

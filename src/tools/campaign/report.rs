@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::plan::{PlanStep, SeedPlan};
-use super::{CampaignConfig, CampaignStatus, runner::Campaign, seed_run::SeedOutcome};
+use super::seed_run::{SeedOutcome, Violation};
+use super::{CampaignConfig, CampaignStatus, runner::Campaign};
 use crate::cluster::{ClusterConfig, Probe};
 use crate::command::numbers::{counted, grouped, timespan};
 use crate::command::render::{self, TextWriter};
@@ -86,24 +87,24 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     }))
 }
 
-/// Writes the report of a failing seed: the violation, the steps that lead to it, the last messages about its key, and the
-/// commands that play it again. `plans` are the seed's own and the shrunk one, and `run` is the outcome of the latter.
-pub(super) fn failure(
-    page: &mut TextWriter,
-    width: usize,
-    config: &CampaignConfig,
-    plans: [&SeedPlan; 2],
-    run: &SeedOutcome,
-) {
+/// Writes the violation of a failing seed, and the command that plays the seed again.
+pub(super) fn violation(page: &mut TextWriter, config: &CampaignConfig, seed: u64, violation: &Violation) {
+    page.error(&violation.what);
+    let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
+    page.line(&format!("to reproduce: kvsim simulate {flags}"));
+}
+
+/// Writes the steps that lead to a violation, and the last messages about its key before it. `plans` are the seed's own
+/// and the shrunk one, and `run` is the outcome of the latter.
+pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], run: &SeedOutcome) {
     let Some(violation) = &run.violation else { return };
     let [_, small] = plans;
-    page.error(&violation.what);
-
     let [before, after] = plans.map(|plan| {
         let faults = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
         format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(faults as u64, "fault"))
     });
-    let ClusterConfig { seed, nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
+    let ClusterConfig { nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
     let cluster = format!("{nodes} nodes, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}"));
@@ -125,15 +126,11 @@ pub(super) fn failure(
         page.line("");
         page.line(&format!("the last messages about {key}:"));
         page.line("");
-        let last = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
+        let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= violation.at).cloned());
+        let last = &before[before.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
         render::diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
     }
-
-    let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
-    let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
-    page.line("");
-    page.line(&format!("to reproduce: kvsim simulate {flags}"));
 }
 
 const TIME_WIDTH: usize = 12;

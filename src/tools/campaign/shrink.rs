@@ -8,15 +8,19 @@ use std::collections::BTreeSet;
 use super::plan::{PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
 
+/// The work after which the search ends: that of about a hundred seeds. A limit by the clock would give each machine
+/// another report.
+pub const MAX_MESSAGES: u64 = 1_000_000;
+
 /// Returns a smaller plan in which `play` finds a violation of the same invariant. No single step of it can be left out,
-/// unless `stop` has ended the search early.
+/// unless `stop` or the limit of [`MAX_MESSAGES`] has ended the search early.
 pub fn shrink(
     plan: &SeedPlan,
     violation: &Violation,
     play: &dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &dyn Fn() -> bool,
 ) -> SeedPlan {
-    let mut shrinker = Shrinker { best: plan.clone(), invariant: violation.invariant(), play, stop };
+    let mut shrinker = Shrinker { best: plan.clone(), invariant: violation.invariant(), play, stop, messages: 0 };
     // The first try only cuts the plan off at its violation.
     shrinker.try_change(|_| {});
     shrinker.try_change(|plan| plan.config.rare_branches = false);
@@ -35,18 +39,26 @@ struct Shrinker<'a> {
     invariant: &'a str,
     play: &'a dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &'a dyn Fn() -> bool,
+    /// The messages of all tries so far.
+    messages: u64,
 }
 
 impl Shrinker<'_> {
+    fn is_over(&self) -> bool {
+        self.messages >= MAX_MESSAGES || (self.stop)()
+    }
+
     /// Applies `change` to the best plan if it still fails in the same way. Returns true if it does.
     fn try_change(&mut self, change: impl FnOnce(&mut SeedPlan)) -> bool {
         let mut plan = self.best.clone();
         change(&mut plan);
-        if (self.stop)() {
+        if self.is_over() {
             return false;
         }
 
-        let Some(violation) = (self.play)(&plan).violation else { return false };
+        let outcome = (self.play)(&plan);
+        self.messages += outcome.messages;
+        let Some(violation) = outcome.violation else { return false };
         // A violation of another invariant may be another bug.
         if violation.invariant() != self.invariant {
             return false;
@@ -73,7 +85,7 @@ impl Shrinker<'_> {
 
     fn leave_out_runs(&mut self) {
         let mut length = self.best.steps.len().div_ceil(2);
-        while length > 0 && !(self.stop)() {
+        while length > 0 && !self.is_over() {
             let mut start = 0;
             let mut is_smaller = false;
             while start < self.best.steps.len() {

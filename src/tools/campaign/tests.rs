@@ -351,12 +351,15 @@ fn failure_report_matches_snapshot() {
         what: "put",
         version: None,
     };
-    outcome.messages_about = Some(("quorum1".to_owned(), vec![message]));
+    let after_violation = TracedMessage { sent: Time(2_000_000), ..message.clone() };
+    outcome.messages_about = Some(("quorum1".to_owned(), vec![message, after_violation]));
     let mut page = TextWriter::new(TextStyle::default());
     let settings = settings((1, 9), Profile::Network, 30, 1);
-    report::failure(&mut page, TextStyle::default().width, &settings, [&plan, &small], &outcome);
+    report::violation(&mut page, &settings, 5, outcome.violation.as_ref().unwrap());
+    report::story(&mut page, TextStyle::default().width, [&plan, &small], &outcome);
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
+    to reproduce: kvsim simulate --seed 5 --profile network --ops 30
     shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
             0 us  put quorum1 7... --consistency quorum
@@ -373,8 +376,6 @@ fn failure_report_matches_snapshot() {
 
                 node1   node3
        900 us      ├──────►│     put (sent 10 us)
-
-    to reproduce: kvsim simulate --seed 5 --profile network --ops 30
     ");
 }
 

@@ -56,6 +56,18 @@ fn shrink_stops_when_cancelled() {
     assert_eq!(small.steps, plan.steps);
 }
 
+#[test]
+fn shrink_stops_at_its_limit() {
+    let tries = std::cell::Cell::new(0);
+    let play = |plan: &SeedPlan| {
+        tries.set(tries.get() + 1);
+        SeedOutcome { messages: MAX_MESSAGES / 4, ..fails(has_kill)(plan) }
+    };
+    let plan = plan();
+    shrink(&plan, &fails(has_kill)(&plan).violation.unwrap(), &play, &|| false);
+    assert_eq!(tries.get(), 4);
+}
+
 /// Shrinking continues until no single step can be removed.
 #[test]
 fn shrink_reaches_minimal_plan() {
