@@ -11,7 +11,7 @@ use super::rules::election::VoterPromises;
 use crate::cluster::world::World;
 use crate::protocol::election::HardState;
 use crate::storage::store::Store;
-use crate::types::{Key, NodeId, TokenRange, Version};
+use crate::types::{Epoch, Key, NodeId, TokenRange, Version};
 
 /// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
 pub(in crate::cluster) fn durable_versions(world: &World) -> impl Fn(NodeId, &Key) -> Option<Version> {
@@ -27,6 +27,11 @@ pub(in crate::cluster) fn durable_versions(world: &World) -> impl Fn(NodeId, &Ke
 pub(in crate::cluster) fn promises_on_disk(world: &World, node: NodeId) -> Option<VoterPromises> {
     let synced = world.store(node).filter(|store| is_synced(world, node, store.ballot_end()));
     synced.and_then(written_promises).or_else(|| after_power_loss(world, node).map(|(_, promises, _)| promises))
+}
+
+/// Returns the epoch of the topology on a node's disk.
+pub(in crate::cluster) fn epoch_on_disk(world: &World, node: NodeId) -> Option<Epoch> {
+    after_power_loss(world, node).map(|(store, ..)| store.epoch())
 }
 
 /// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which counts too.

@@ -72,6 +72,11 @@ impl Sink for Checkers {
             Observation::Played => self.on_played(world),
 
             Observation::Sent { envelope, .. } => self.on_outgoing(world, envelope),
+            Observation::Duplicated(Envelope { body: Body::Request(Request::Put { entry, .. }), .. })
+                if !world.is_served =>
+            {
+                self.values.duplicated.insert(entry.version);
+            }
             Observation::Lost { envelope, cause: LossCause::TooLong, .. } => self.on_too_long(world, envelope),
             Observation::Receiving { envelope, is_damaged, is_trusted: true, .. } => {
                 self.on_receiving(world, envelope, is_damaged)
@@ -181,9 +186,7 @@ impl Checkers {
         }
 
         self.on_reply(world, envelope);
-        if envelope.travels() {
-            self.on_agent_send(world, envelope);
-        }
+        self.on_send(world, envelope);
     }
 
     fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
@@ -199,6 +202,7 @@ impl Checkers {
                 }
 
                 if self.watcher.is_some() {
+                    self.before_serving(world, envelope, request);
                     self.before_request(world, node, request);
                     self.event.message = Some(MessageNotes::Request {
                         sender: (envelope.from, envelope.request_id),

@@ -1,17 +1,24 @@
 //! The watcher: it sees every node and every message, and applies the [rules](crate::cluster::check::rules) event by event.
 //! Tests and campaigns turn it on. Without it most of these calls return at once.
 //!
-//! This file checks the control plane: elections, gossip and topologies. Its submodules check the data.
+//! This file checks the control plane: elections, gossip and topologies. Its submodules check the data, and
+//! the precondition of each message: [`votes`], [`requests`] and [`replies`].
 
 mod availability;
 mod durability;
 mod moves;
+mod replies;
+mod requests;
 pub(super) mod values;
+mod votes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::availability::Impairments;
 use self::durability::Confirmations;
+use self::replies::Serving;
+use self::requests::FloorHistory;
+use self::votes::{ElectionHistory, voter_sets};
 use super::Checkers;
 use super::disks::{incarnation_on_disk, promises_on_disk};
 use super::probes::Probe;
@@ -27,8 +34,9 @@ use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::membership::{MemberState, MemberView};
+use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, NodeId, Time, Version};
+use crate::types::{Epoch, Key, NodeId, Time, Version};
 
 /// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
@@ -39,6 +47,14 @@ pub(in crate::cluster) struct Watcher {
     /// The number of hits of each probe.
     pub probes: BTreeMap<Probe, u64>,
     impairments: Impairments,
+    election_history: ElectionHistory,
+    floor_history: FloorHistory,
+    /// The request of the event that is being played, until it is answered.
+    serving: Option<Serving>,
+    /// The last epoch that each replica was checked to have on disk.
+    fenced: BTreeMap<NodeId, Epoch>,
+    /// The versions that coordinators have given to writes.
+    issued: BTreeSet<(Version, Key)>,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
     /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
@@ -65,15 +81,30 @@ pub(in crate::cluster) enum StateBefore {
 type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
 
 impl Checkers {
-    /// Checks gossip and election messages that are given to the network. It ignores all others.
-    pub fn on_agent_send(&mut self, world: &World, envelope: &Envelope) {
-        let (Some(watcher), Body::Agent(message)) = (&mut self.watcher, &envelope.body) else { return };
-        let findings = match message {
-            AgentMessage::Gossip { .. } => watcher.check_incarnation(world, envelope.from),
-            AgentMessage::Election(message) => watcher.check_promise(world, envelope, message),
-            AgentMessage::Fetch | AgentMessage::Topology(_) => None,
-        };
-        self.violations.report(world, findings.unwrap_or_default());
+    /// Checks the precondition of a message that leaves a node.
+    pub fn on_send(&mut self, world: &World, envelope: &Envelope) {
+        let Some(watcher) = &mut self.watcher else { return };
+        let violations = &mut self.violations;
+        match &envelope.body {
+            Body::Request(request) => violations.report(world, watcher.check_request(world, envelope, request)),
+            Body::Answer(answer) => violations.report(world, watcher.check_answer(world, envelope, answer)),
+            Body::Agent(AgentMessage::Gossip { .. }) => {
+                violations.report(world, watcher.check_incarnation(world, envelope.from).unwrap_or_default());
+            }
+            Body::Agent(AgentMessage::Election(message)) => {
+                violations.report(world, watcher.check_promise(world, envelope, message).unwrap_or_default());
+                violations.report(world, watcher.check_election_step(world, envelope, message));
+            }
+            // These are checked by their effect: `check_epoch`, and `on_rollback_noticed`.
+            Body::Agent(AgentMessage::Fetch | AgentMessage::Topology(_)) | Body::RolledBack { .. } => {}
+        }
+    }
+
+    /// Notes the facts that decide the answer to a request.
+    pub fn before_serving(&mut self, world: &World, envelope: &Envelope, request: &Request) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.serving = Serving::of(world, envelope, request);
+        }
     }
 
     /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
@@ -95,7 +126,11 @@ impl Checkers {
     /// Checks a node that considers itself elected.
     pub fn on_elected(&mut self, world: &World, node: NodeId, term: u64) {
         let Some(watcher) = &mut self.watcher else { return };
-        self.violations.report(world, watcher.elections.on_elected(node, term, &world.topology.record().voters));
+        let committed = &world.topology.record().voters[..];
+        let own = world.agent(node).into_iter().flat_map(|agent| voter_sets(agent.election()));
+        for voters in [committed].into_iter().chain(own.filter(|voters| *voters != committed)) {
+            self.violations.report(world, watcher.elections.on_elected(node, term, voters));
+        }
     }
 
     /// Checks a topology that `node` knows to be committed.
@@ -103,9 +138,13 @@ impl Checkers {
         let Some(watcher) = &mut self.watcher else { return };
         let record = topology.record();
         watcher.floor = watcher.floor.max(Some(record.cleared_before));
+        watcher.floor_history.on_cleared(record.cleared_before);
 
         // This has to be asked before `on_agreed` adds the topology to the chain.
         let is_new = watcher.moves.record(record.epoch) != Some(record);
+        if is_new && node != OPERATOR {
+            self.violations.report(world, watcher.check_commit(world, node, world.term_of(node), record));
+        }
         self.violations.report(world, watcher.moves.on_agreed(node, record));
 
         // A topology from the operator appoints voters, and declares the former ones dead.
@@ -113,6 +152,7 @@ impl Checkers {
             let before = watcher.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
             let former = before.into_iter().flat_map(|before| &before.voters);
             watcher.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
+            watcher.election_history.on_appointed();
         }
         if is_new {
             self.violations.report(world, watcher.on_stage(world, &self.acks, topology));
@@ -121,29 +161,34 @@ impl Checkers {
 
     /// Returns the state that [`Checkers::after_message`] needs, if this message is checked.
     pub fn before_message(
-        &self,
+        &mut self,
         world: &World,
         node: NodeId,
         message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
         // Only the watcher checks messages.
-        self.watcher.as_ref()?;
+        let watcher = self.watcher.as_mut()?;
         let agent = world.agent(node)?;
         let AgentMessage::Election(message) = message else {
             return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(world, agent)));
         };
+        watcher.election_history.on_receiving(world, node, message);
         let is_from_leader = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
         Some(StateBefore::Election { term: message.term(), is_from_leader, state: voter_state(agent) })
     }
 
-    /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
+    /// ELECT-2, ELECT-3 and MEM-5: checks the effect of a message on its receiver.
     pub fn after_message(&mut self, world: &World, node: NodeId, before: StateBefore) {
         let Some(watcher) = &mut self.watcher else { return };
         let Some(agent) = world.agent(node) else { return };
         match before {
             StateBefore::Election { term, is_from_leader, state } => {
-                self.violations.report(world, watcher.elections.on_message(node, term, &state, &voter_state(agent)));
+                let after = voter_state(agent);
+                self.violations.report(world, watcher.elections.on_message(node, term, &state, &after));
+                if after.promised.term > state.promised.term && after.promised.vote == Some(node) {
+                    self.violations.report(world, watcher.check_campaign(node, agent.election()));
+                }
                 self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
             }
             StateBefore::DamagedGossip(state) => {
@@ -156,6 +201,7 @@ impl Checkers {
     /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
     pub fn after_event(&mut self, world: &World, node: NodeId, involves_agent: bool) {
         let Some(watcher) = &mut self.watcher else { return };
+        self.violations.report(world, watcher.serving.take().and_then(Serving::check_served));
         self.violations.report(world, watcher.check_epoch(world, node));
         if !involves_agent {
             return;
@@ -180,7 +226,9 @@ impl Checkers {
     /// Turns the watcher on or off.
     pub fn watch(&mut self, world: &World, on: bool) {
         self.watcher = on.then(|| {
-            let mut watcher = Box::<Watcher>::default();
+            let (election_history, floor_history) = (ElectionHistory::of(world), FloorHistory::of(world));
+            let mut watcher = Box::new(Watcher { election_history, floor_history, ..Watcher::default() });
+            watcher.floor_history.on_cleared(world.topology.record().cleared_before);
             watcher.moves.insert(world.topology.record());
             for &node in world.nodes.keys() {
                 watcher.elections.first_term = watcher.elections.first_term.max(world.term_of(node));

@@ -134,7 +134,7 @@ impl ElectionChecker {
         self.forgotten.extend(self.votes.keys().filter(|(_, other)| *other == voter));
     }
 
-    /// Checks that a majority of `voters`, those of the newest committed topology, has elected `leader`.
+    /// Checks that a majority of `voters` has elected `leader`.
     pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.on_leader(leader, term));
         let may_have_voted = |voter| self.amnesiacs.contains(&voter) || self.votes.get(&(term, voter)) == Some(&leader);
@@ -147,10 +147,15 @@ impl ElectionChecker {
         findings
     }
 
+    /// Returns false if an operator has dismissed `leader`, or if `term` may have two leaders through no fault of theirs.
+    pub fn is_accountable(&self, leader: NodeId, term: u64) -> bool {
+        !self.dismissed.contains(&leader) && !self.split_terms.contains(&term)
+    }
+
     /// Checks that `leader` is the only node that acts as the leader of `term`.
     pub fn on_leader(&mut self, leader: NodeId, term: u64) -> Option<Finding> {
         self.promises += 1;
-        if self.dismissed.contains(&leader) || self.split_terms.contains(&term) {
+        if !self.is_accountable(leader, term) {
             return None;
         }
         let first = *self.leaders.entry(term).or_insert(leader);

@@ -18,6 +18,8 @@ pub struct ValueChecker {
     logged: BTreeMap<NodeId, Version>,
     /// The versions of failed puts. No replica may hold them.
     pub failed: BTreeSet<Version>,
+    /// The versions of the puts that the network has duplicated.
+    pub duplicated: BTreeSet<Version>,
     /// The number of acknowledged writes checked (KV-2).
     pub writes: u64,
     /// The number of reads checked (KV-3).
@@ -34,7 +36,7 @@ impl ValueChecker {
     /// Returns the number of keys, reads and versions remembered.
     #[cfg(test)]
     pub fn size(&self) -> usize {
-        self.settled.len() + self.bounds.len() + self.failed.len()
+        self.settled.len() + self.bounds.len() + self.failed.len() + self.duplicated.len()
     }
 
     /// Notes the newest version in the log of a node that starts.
@@ -127,6 +129,10 @@ impl ValueChecker {
 
     /// KV-6: checks that the version of a failed put has no `holders`.
     pub fn on_failed(&mut self, coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Finding> {
+        // If the network has duplicated this put, it may take effect after all: see `protocol::operation`.
+        if self.duplicated.contains(&version) {
+            return None;
+        }
         self.failed.insert(version);
         let what = || format!("reports a put of {version} as failed, but a replica holds it");
         (!holders.is_empty()).then(|| Finding::new("KV-6", &[&[coordinator], holders].concat(), what()))

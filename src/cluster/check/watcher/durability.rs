@@ -212,6 +212,9 @@ impl Checkers {
     pub fn on_restored(&mut self, world: &World, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
+        if let Some(watcher) = &mut self.watcher {
+            watcher.election_history.forget_leader(node);
+        }
         let (Some(watcher), Some(process)) = (&self.watcher, world.process(node)) else { return };
 
         let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {

@@ -54,6 +54,7 @@ impl Checkers {
         let Some(watcher) = &mut self.watcher else { return };
         if let Request::Promise { version, .. } = request {
             watcher.floor = watcher.floor.max(Some(*version));
+            watcher.floor_history.on_promise(node, *version);
         }
 
         let Request::Discard { epoch, ranges } = request else { return };

@@ -1,5 +1,7 @@
 //! Each check of the watcher gets a planted fault that it must find.
 
+mod preconditions;
+
 use std::sync::Arc;
 
 use super::*;
@@ -43,7 +45,7 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
-    cluster.observers.checkers.on_agent_send(
+    cluster.observers.checkers.on_send(
         &cluster.world,
         &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
     );
@@ -215,7 +217,9 @@ fn detects_incomplete_copy_stage() {
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
     cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record));
-    assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
+    let mut found = caught(&cluster);
+    found.dedup();
+    assert_eq!(found, ["ELECT-1", "MOVE-2"], "no voter has accepted it either");
 }
 
 #[test]
@@ -249,12 +253,12 @@ fn detects_invalid_topology_sequence() {
     cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
     cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record.clone()));
-    assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
+    assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1", "MOVE-4"], "no voter has accepted the second");
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.world.now, &fence).unwrap();
     cluster.observers.checkers.after_event(&cluster.world, B, false);
-    assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
+    assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1", "MOVE-4", "RING-7"]);
 }
 
 #[test]

@@ -185,7 +185,13 @@ impl Checkers {
     /// KV-10: checks the version that a coordinator gives a write of `key`.
     pub fn check_new_version(&mut self, world: &World, node: NodeId, key: &Key, version: Version) {
         let Checkers { watcher, values, violations, .. } = self;
-        if watcher.is_some() && !world.is_served {
+        if let Some(watcher) = watcher
+            && !world.is_served
+        {
+            if !watcher.issued.insert((version, key.clone())) {
+                let what = format!("assigns version {version} of {}: found two writes, expected one", shown(key));
+                violations.report(world, [Finding::new("KV-10", &[node], what)]);
+            }
             let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
             violations.report(world, values.on_new_version(node, version, held));
         }
@@ -197,8 +203,7 @@ impl Checkers {
         let Some(Entry { version, .. }) = answer.written else { return };
         acks.on_failed(&answer.key, version);
 
-        // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
-        if world.network.counts().duplicated == 0 && !world.is_served {
+        if !world.is_served {
             let holds = |node: &NodeId| watcher.is_some() && world.version_at(*node, &answer.key) == Some(version);
             let holders: Vec<NodeId> = world.nodes.keys().copied().filter(holds).collect();
             violations.report(world, values.on_failed(node, version, &holders));

@@ -1,0 +1,149 @@
+//! The precondition of each answer of a replica. The state before the request decides whether it must be refused.
+//!
+//! | answer | precondition | invariant |
+//! |---|---|---|
+//! | any reply | the request is for this run | KV-1 |
+//! | any reply but `Fenced` | the request has the replica's epoch | RING-6 |
+//! | a reply to `Get`, `Version`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
+//! | `Stored` | the replica has lost no synced records | KV-3 |
+//! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
+//! | `Fenced` | the epoch is on disk | KV-2 |
+//! | a refusal | its reason is true | AV-1 |
+//!
+//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm.
+
+use super::Watcher;
+use crate::cluster::check::disks::epoch_on_disk;
+use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::world::World;
+use crate::protocol::envelope::{Envelope, RequestId};
+use crate::protocol::message::{Refusal, Reply, Request};
+use crate::types::{Epoch, Key, NodeId};
+
+/// The request that a replica is serving, and the facts that decide its answer.
+#[derive(Debug)]
+pub(super) struct Serving {
+    node: NodeId,
+    request: (NodeId, RequestId),
+    name: &'static str,
+    /// The epoch of the request, and that of the replica.
+    epochs: (Epoch, Epoch),
+    is_for_other_run: bool,
+    /// The key of a read.
+    read: Option<Key>,
+    /// The invariant that any reply would violate, and the reason.
+    objection: Option<(&'static str, String)>,
+}
+
+impl Serving {
+    /// Returns the facts about a request that is about to be served.
+    pub fn of(world: &World, envelope: &Envelope, request: &Request) -> Option<Serving> {
+        let node = envelope.to;
+        let process = world.process(node)?;
+        let replica = process.replica();
+        let (asked, own) = (request.epoch(), replica.topology_epoch());
+        let is_for_other_run =
+            matches!(envelope.request_id, RequestId::Change { receiver: Some(run), .. } if run != process.node.run());
+        let needs_all_data = match request {
+            Request::Get { .. } | Request::Version { .. } | Request::Promise { .. } | Request::RaiseFloor { .. } => {
+                true
+            }
+            Request::Page { values, .. } => *values,
+            Request::Put { .. } => world.has_lost_vote(node),
+            _ => false,
+        };
+
+        let objection = if is_for_other_run {
+            Some(("KV-1", "found a request for an earlier run, expected one for this run".to_owned()))
+        } else if asked != own && !matches!(request, Request::Fence { .. }) {
+            Some(("RING-6", format!("found epoch {}, expected {}", asked.0, own.0)))
+        } else if needs_all_data && replica.is_recovering() {
+            Some(("KV-3", "found a replica that has lost data, expected a sound one".to_owned()))
+        } else {
+            None
+        };
+        let read = match request {
+            Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
+            _ => None,
+        };
+        let request = (envelope.from, envelope.request_id);
+        Some(Serving { node, request, name: envelope.name(), epochs: (asked, own), is_for_other_run, read, objection })
+    }
+
+    /// Checks a request that was not refused. Its reply may still wait for a commit.
+    pub fn check_served(self) -> Option<Finding> {
+        let (invariant, what) = self.objection?;
+        Some(Finding::new(invariant, &[self.node], format!("serves '{}': {what}", self.name)))
+    }
+
+    fn check_refusal(&self, world: &World, refusal: &Refusal) -> Option<Finding> {
+        let (asked, own) = self.epochs;
+        let (is_true, reason) = match refusal {
+            Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
+            // A log that has failed stays at its epoch, although the node knows newer topologies.
+            Refusal::Behind { epoch } => {
+                (*epoch < asked && (*epoch == own || !world.is_readable(self.node)), "a newer epoch")
+            }
+            Refusal::Recovering => (world.is_recovering(self.node), "lost data"),
+            Refusal::Restarted => (self.is_for_other_run, "a restart"),
+            // The check of the request has shown that its receiver is a replica.
+            Refusal::NotReplica => (false, "a key of another node"),
+            // KV-2 and WAL-6 compare these with the floors and with the faults of the disk.
+            Refusal::BelowFloor { .. } | Refusal::ReadOnly | Refusal::Stopped => return None,
+        };
+        let what = || {
+            format!(
+                "refuses '{}' of epoch {} at epoch {}: found no cause, expected {reason}",
+                self.name, asked.0, own.0
+            )
+        };
+        (!is_true).then(|| Finding::new("AV-1", &[self.node], what()))
+    }
+
+    fn check_read(&self, world: &World, reply: &Reply) -> Option<Finding> {
+        let key = self.read.as_ref()?;
+        let sent = match reply {
+            Reply::Value { entry, .. } => entry.as_ref().map(|entry| entry.version),
+            Reply::Version { version, .. } => *version,
+            _ => return None,
+        };
+        let held = world.held_of(self.node, key);
+        let (found, expected) = match held {
+            Some((version, false)) => (format!("{version} only staged"), "it in the log".to_owned()),
+            _ if sent == held.map(|(version, _)| version) => return None,
+            _ => [sent, held.map(|(version, _)| version)]
+                .map(|version| version.map_or_else(|| "no version".to_owned(), |version| version.to_string()))
+                .into(),
+        };
+        let what = format!("answers a read of {}: found {found}, expected {expected}", shown(key));
+        Some(Finding::new("KV-3", &[self.node], what))
+    }
+}
+
+impl Watcher {
+    /// Checks an answer that leaves a replica.
+    pub(super) fn check_answer(
+        &mut self,
+        world: &World,
+        sent: &Envelope,
+        answer: &Result<Reply, Refusal>,
+    ) -> Option<Finding> {
+        let serving = self.serving.take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
+        let wrong = serving.and_then(|serving| match answer {
+            Ok(reply) => serving.check_read(world, reply).or_else(|| serving.check_served()),
+            Err(refusal) => serving.check_refusal(world, refusal),
+        });
+        let Ok(Reply::Fenced { epoch, .. }) = answer else { return wrong };
+        wrong.or_else(|| self.check_fenced(world, sent.from, *epoch))
+    }
+
+    fn check_fenced(&mut self, world: &World, node: NodeId, epoch: Epoch) -> Option<Finding> {
+        // Reading a disk is slow, so each epoch is checked only once.
+        if self.fenced.insert(node, epoch) == Some(epoch) {
+            return None;
+        }
+        let on_disk = epoch_on_disk(world, node)?;
+        let what = || format!("confirms a topology: found epoch {} on its disk, expected {}", on_disk.0, epoch.0);
+        (on_disk < epoch).then(|| Finding::new("KV-2", &[node], what()))
+    }
+}

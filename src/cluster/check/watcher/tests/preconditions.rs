@@ -1,0 +1,284 @@
+//! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
+
+use super::*;
+use crate::cluster::world::observation::{Observation, Sink};
+use crate::protocol::agent::ChangeId;
+use crate::protocol::election::TopologyOrder;
+use crate::protocol::message::{Origin, Refusal, Reply};
+use crate::types::{Entry, RangeFloor};
+
+const NODES: [NodeId; 3] = [A, B, NodeId(3)];
+const FUTURE: Version = Version { time: Time(u64::MAX / 2), ..Version::ZERO };
+
+struct Scene {
+    cluster: Cluster,
+    leader: NodeId,
+    follower: NodeId,
+    term: u64,
+    epoch: Epoch,
+    /// A key that has a value, a node that owns it, and one that does not.
+    key: Key,
+    owner: NodeId,
+    stranger: NodeId,
+}
+
+impl Scene {
+    fn new() -> Scene {
+        let cluster = cluster();
+        let world = &cluster.world;
+        let leader = world.ready_leader().unwrap();
+        let key = world.live_keys(A).swap_remove(0);
+        Scene {
+            leader,
+            follower: NODES.into_iter().find(|node| *node != leader).unwrap(),
+            term: world.term_of(leader),
+            epoch: world.topology.epoch(),
+            owner: A,
+            stranger: NODES.into_iter().find(|node| !world.topology.is_replica(*node, key.token())).unwrap(),
+            key,
+            cluster,
+        }
+    }
+
+    fn observe(&mut self, observation: Observation) {
+        self.cluster.observers.checkers.observe(&self.cluster.world, observation);
+    }
+
+    fn send(&mut self, from: NodeId, to: NodeId, body: Body) {
+        self.observe(Observation::Sent { envelope: &envelope(from, to, body), number: 0 });
+    }
+
+    fn elect(&mut self, from: NodeId, to: NodeId, message: ElectionMessage) {
+        self.send(from, to, Body::Agent(AgentMessage::Election(message)));
+    }
+
+    /// Shows the watcher a message that is about to arrive. The node itself does not get it.
+    fn receive(&mut self, envelope: &Envelope) {
+        self.observe(Observation::Receiving { envelope, number: 0, is_damaged: false, is_trusted: true });
+    }
+
+    fn answer(&mut self, node: NodeId, request: Request, answer: Result<Reply, Refusal>) {
+        self.receive(&envelope(self.leader, node, Body::Request(request)));
+        self.send(node, self.leader, Body::Answer(answer));
+    }
+
+    /// Asserts that the last violation since the last call is of `invariant`, and has `words`.
+    #[track_caller]
+    fn finds(&mut self, invariant: &str, words: &str) {
+        let found = std::mem::take(&mut self.cluster.observers.checkers.violations.0);
+        assert!(found.last().is_some_and(|(_, it)| it.starts_with(invariant) && it.contains(words)), "{found:?}");
+    }
+
+    /// Returns the committed topology at another epoch, and with other voters.
+    fn topology(&self, epoch: Epoch, voters: &[NodeId]) -> Arc<Topology> {
+        let mut record = self.cluster.world.topology.record().clone();
+        (record.epoch, record.voters) = (epoch, voters.to_vec());
+        Arc::new(Topology::new(record))
+    }
+}
+
+fn envelope(from: NodeId, to: NodeId, body: Body) -> Envelope {
+    Envelope { from, run: RunId(0), log: None, future: None, to, request_id: RequestId::Agent, body }
+}
+
+#[test]
+fn pre_vote_needs_a_new_term_a_current_candidate_and_no_leader() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    let current = TopologyOrder { term, epoch };
+    for (voter, prospective, newest, words) in [
+        (follower, term, current, "expected one below"),
+        (follower, term + 1, TopologyOrder::default(), "found a candidate with epoch 0"),
+        (follower, term + 1, current, "found a live leader"),
+        (leader, term + 1, current, "found a live leader"),
+    ] {
+        let request = ElectionMessage::PreVoteRequest { term, prospective, newest };
+        scene.receive(&envelope(B, voter, Body::Agent(AgentMessage::Election(request))));
+        scene.elect(voter, B, ElectionMessage::PreVoteAnswer { term, prospective, granted: true });
+        scene.finds("ELECT-3", words);
+    }
+}
+
+#[test]
+fn campaign_needs_pre_votes() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, .. } = scene;
+    scene.cluster.kill(&scene.cluster.world.label(leader)).unwrap();
+    scene.cluster.advance(Time(5_000_000));
+    let next = scene.cluster.world.ready_leader().unwrap();
+    assert!(scene.cluster.world.term_of(follower) > term && caught(&scene.cluster).is_empty());
+
+    let watcher = scene.cluster.observers.checkers.watcher.as_mut().unwrap();
+    watcher.election_history = ElectionHistory::default();
+    let finding = watcher.check_campaign(next, scene.cluster.world.agent(next).unwrap().election()).unwrap();
+    assert!(finding.what.ends_with("found 1 of 3 pre-votes, expected 2"), "{finding:?}");
+}
+
+#[test]
+fn vote_needs_a_current_candidate() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, .. } = scene;
+    scene.elect(leader, follower, ElectionMessage::VoteRequest { term: term + 1, newest: TopologyOrder::default() });
+    scene.elect(follower, leader, ElectionMessage::VoteAnswer { term: term + 1, granted: true });
+    scene.finds("ELECT-1", "found a candidate with epoch 0");
+
+    let newest = TopologyOrder { term, epoch: scene.epoch.next() };
+    scene.elect(leader, follower, ElectionMessage::VoteRequest { term, newest });
+    scene.finds("ELECT-1", "reports that it accepted");
+}
+
+#[test]
+fn proposal_is_unique_and_keeps_commits_and_former_voters() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    for (term, epoch, voters, words) in [
+        (term, epoch, &NODES[..1], "found two topologies"),
+        (term + 1, Epoch(1), &NODES[..], "expected the committed"),
+        (term + 2, epoch, &NODES[..1], "expected the committed"),
+        (term, epoch.next(), &NODES[..1], "found 0 former voters, expected 3"),
+    ] {
+        let topology = scene.topology(epoch, voters);
+        scene.elect(leader, follower, ElectionMessage::Propose { term, topology, former: Vec::new() });
+        scene.finds("ELECT-1", words);
+    }
+}
+
+#[test]
+fn commit_needs_a_majority_of_old_and_new_voters() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch.next()) });
+    scene.finds("ELECT-1", "announced");
+    scene.elect(leader, follower, ElectionMessage::Heartbeat { term: term + 1, committed: Some(epoch) });
+    scene.finds("ELECT-1", "found 0 of 3 acceptances, expected 2");
+
+    let newest = TopologyOrder { term, epoch: epoch.next() };
+    scene.elect(follower, leader, ElectionMessage::Progress { term, newest });
+    let topology = scene.topology(epoch.next(), &[follower]);
+    scene.cluster.observers.checkers.on_committed(&scene.cluster.world, leader, &topology);
+    scene.finds("ELECT-1", "found 1 of 3 acceptances, expected 2");
+}
+
+#[test]
+fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, stranger, .. } = scene;
+    let key = scene.key.clone();
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
+    let floors = vec![RangeFloor { range: ranges[0], floor: FUTURE, promised: FUTURE }];
+    let entries = vec![(key.clone(), Entry { version: FUTURE, value: None, expires: None })];
+    for (to, request, invariant, words) in [
+        (owner, Request::Get { epoch: epoch.next(), key: key.clone() }, "RING-7", "uncommitted"),
+        (owner, Request::Fence { topology: scene.topology(epoch, &[A]) }, "RING-7", "uncommitted"),
+        (stranger, Request::Get { epoch, key: key.clone() }, "RING-6", "no replica"),
+        (stranger, Request::Absorb { epoch, floors: Vec::new(), entries }, "RING-6", "no replica"),
+        (owner, Request::Discard { epoch, ranges: ranges.clone() }, "MOVE-3", "a range that it owns"),
+        (owner, Request::Sync { epoch, floors }, "KV-7", "found the floor"),
+        (owner, Request::Drop { epoch, deleted: vec![(key, FUTURE)] }, "KV-7", "found the floor"),
+        (owner, Request::RaiseFloor { epoch, ranges, version: FUTURE }, "KV-7", "the promises of 0 owners"),
+    ] {
+        scene.send(leader, to, Body::Request(request));
+        scene.finds(invariant, words);
+    }
+}
+
+#[test]
+fn change_needs_the_leader_of_the_newest_term() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    for (from, term, invariant) in [(leader, term - 1, "ELECT-2"), (follower, term, "ELECT-1")] {
+        let request_id =
+            RequestId::Change { run: RunId(0), change: ChangeId { term, number: 0 }, id: 0, receiver: None };
+        let envelope = Envelope { request_id, ..envelope(from, A, Body::Request(Request::Restored { epoch })) };
+        scene.observe(Observation::Sent { envelope: &envelope, number: 0 });
+        scene.finds(invariant, "term");
+    }
+}
+
+#[test]
+fn floor_needs_equal_owners() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, stranger, .. } = scene;
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
+    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    scene.cluster.world.store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    for node in NODES {
+        let promise = Request::Promise { epoch, ranges: ranges.clone(), version: FUTURE };
+        scene.receive(&envelope(leader, node, Body::Request(promise)));
+    }
+
+    let other = NODES.into_iter().find(|node| ![owner, stranger].contains(node)).unwrap();
+    scene.send(leader, other, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.finds("KV-7", &format!("below the floor {FUTURE}, expected {FUTURE}"));
+}
+
+#[test]
+fn reply_needs_the_epoch_the_run_and_the_data() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, .. } = scene;
+    let key = scene.key.clone();
+    let get = Request::Version { epoch, key: key.clone() };
+    let version = |version| Ok(Reply::Version { token: key.token(), version, floor: Version::ZERO });
+    let held = scene.cluster.world.version_at(owner, &key);
+
+    scene.answer(owner, Request::Restored { epoch: Epoch(1) }, Ok(Reply::Done));
+    scene.finds("RING-6", "found epoch 1");
+    scene.answer(owner, get.clone(), version(None));
+    scene.finds("KV-3", "found no version");
+
+    let change = ChangeId { term: 1, number: 0 };
+    let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: Some(RunId(0)) };
+    scene.receive(&Envelope { request_id, ..envelope(leader, owner, Body::Request(Request::Restored { epoch })) });
+    scene.cluster.observers.checkers.after_event(&scene.cluster.world, owner, false);
+    scene.finds("KV-1", "an earlier run");
+
+    let condition = scene.cluster.world.process(owner).unwrap().replica().condition();
+    scene.send(owner, leader, Body::Answer(Ok(Reply::Fenced { epoch: epoch.next(), condition })));
+    scene.finds("KV-2", "on its disk");
+
+    scene.cluster.world.process(owner).unwrap().replica().mark_recovering().unwrap();
+    scene.answer(owner, get.clone(), version(held));
+    scene.finds("KV-3", "has lost data");
+
+    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    scene.cluster.world.store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
+    scene.answer(owner, get, version(Some(FUTURE)));
+    scene.finds("KV-3", "only staged");
+}
+
+#[test]
+fn refusal_needs_a_cause() {
+    let mut scene = Scene::new();
+    let (epoch, topology) = (scene.epoch, Arc::clone(&scene.cluster.world.topology));
+    let refusals = [
+        Refusal::Stale { topology },
+        Refusal::Behind { epoch },
+        Refusal::NotReplica,
+        Refusal::Recovering,
+        Refusal::Restarted,
+    ];
+    for refusal in refusals {
+        scene.answer(scene.owner, Request::Get { epoch, key: scene.key.clone() }, Err(refusal));
+        scene.finds("AV-1", "found no cause");
+    }
+}
+
+#[test]
+fn version_is_issued_once() {
+    let mut scene = Scene::new();
+    for _ in 0..2 {
+        scene.cluster.observers.checkers.check_new_version(&scene.cluster.world, A, &scene.key, FUTURE);
+    }
+    scene.finds("KV-10", "found two writes");
+}
+
+#[test]
+fn duplicate_excuses_only_its_own_put() {
+    let mut scene = Scene::new();
+    let entry = Entry { version: FUTURE, value: None, expires: None };
+    let put = Request::Put { epoch: scene.epoch, key: scene.key.clone(), entry, origin: Origin::Client };
+    scene.observe(Observation::Duplicated(&envelope(A, B, Body::Request(put))));
+    let values = &mut scene.cluster.observers.checkers.values;
+    assert_eq!(values.on_failed(A, FUTURE, &[B]), None);
+    assert!(values.on_failed(A, Version { counter: 1, ..FUTURE }, &[B]).is_some());
+}
