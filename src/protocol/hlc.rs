@@ -32,6 +32,8 @@ pub struct HybridClock {
     coordinator: NodeId,
     /// The counter of the first version in each microsecond.
     first_counter: u32,
+    /// The highest counter that [`HybridClock::next`] has issued.
+    highest_counter: u32,
     /// The newest version that was issued or seen.
     last: Version,
     has_issued_last: bool,
@@ -47,6 +49,7 @@ impl HybridClock {
         HybridClock {
             coordinator,
             first_counter: 0,
+            highest_counter: 0,
             last: Version::ZERO,
             has_issued_last: false,
             future: None,
@@ -76,7 +79,7 @@ impl HybridClock {
         } else if self.has_issued_last {
             self.count_on(last.counter.checked_add(1))
         } else if last.coordinator == self.coordinator {
-            // An earlier run has issued it, and perhaps its successors. So the rest of its 2^16 counters is skipped.
+            // Its successors may have been issued too, before a restart or a step back. So its 2^16 counters are skipped.
             let end_of_block = last.counter | u32::from(u16::MAX);
             self.count_on(end_of_block.checked_add(1 + self.first_counter))
         } else {
@@ -84,6 +87,7 @@ impl HybridClock {
             self.count_on(None)
         };
         self.has_issued_last = true;
+        self.highest_counter = self.highest_counter.max(self.last.counter);
         self.last
     }
 
@@ -139,7 +143,9 @@ impl HybridClock {
             self.last = Version::ZERO;
             self.has_issued_last = false;
             // These microseconds come a second time, and must not give the same versions.
-            self.first_counter = (self.first_counter + (1 << 16)) % ABOVE_FUTURE;
+            let blocks = (self.highest_counter.max(self.first_counter) - self.first_counter) >> 16;
+            self.first_counter = (self.first_counter + ((blocks + 1) << 16)) % ABOVE_FUTURE;
+            self.highest_counter = 0;
         }
     }
 

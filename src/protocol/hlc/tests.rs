@@ -136,6 +136,16 @@ fn step_back_repeats_no_version() {
 }
 
 #[test]
+fn step_back_repeats_no_skipped_counter() {
+    let mut clock = HybridClock::new(NodeId(4));
+    clock.restart(9);
+    clock.observe(Time(HOUR - 1), version(HOUR, 4, 7));
+    let earlier = clock.next(Time(HOUR - 1));
+    clock.next(Time(10));
+    assert_ne!(clock.next(Time(HOUR)), earlier);
+}
+
+#[test]
 fn clock_does_not_follow_future_version() {
     let (mut clock, future) = (HybridClock::new(NodeId(4)), version(HOUR, 9, 9));
     let above = [clock.next_above(Time(10), future), clock.next_above(Time(10), future)];
