@@ -326,6 +326,8 @@ impl Node {
     pub fn version(&mut self, now: &Now) -> Version {
         self.watch_clock(now);
 
+        // After a step back, this is where the clock notices that its last version is from the future.
+        self.clock.observe(now.shared, Version::ZERO);
         let mut above = now.newest;
         if let Some(time) = self.clock.future() {
             // The margin is for other coordinators, which may just have gone above the latest version from the future.

@@ -57,6 +57,18 @@ fn first_request_detects_clock_step() {
     assert_eq!(net.node(1).clock.future(), Some(before));
 }
 
+/// The step is too small for the node to notice, but it puts the clock's last version into the future.
+#[test]
+fn clear_after_small_step_is_above_earlier_versions() {
+    let mut net = Net::of(1, 1);
+    let now = net.now();
+    let ahead = Version { time: now.shared.plus(Time(300_000)), ..Version::ZERO };
+    net.node(1).clock.observe(now.shared, ahead);
+    net.beginning = net.beginning.since(Time(400_000));
+    let now = net.now();
+    assert!(net.node(1).version(&now) > ahead);
+}
+
 #[test]
 fn ttl_uses_monotonic_clock() {
     let mut net = Net::of(1, 1);
