@@ -8,7 +8,7 @@
 //! | `Stored` | the replica has lost no synced records | KV-3 |
 //! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
 //! | `Fenced` | the epoch is on disk | KV-2 |
-//! | a refusal | its reason is true | AV-1 |
+//! | a refusal for an epoch, a restart, lost data or a foreign key | its reason is true | AV-1 |
 //!
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm.
 
@@ -88,7 +88,7 @@ impl Serving {
             Refusal::Restarted => (self.is_for_other_run, "a restart"),
             // The check of the request has shown that its receiver is a replica.
             Refusal::NotReplica => (false, "a key of another node"),
-            // KV-2 and WAL-6 compare these with the floors and with the faults of the disk.
+            // These depend on the state of the store. A false one shows only if an operation fails for it.
             Refusal::BelowFloor { .. } | Refusal::ReadOnly | Refusal::Stopped => return None,
         };
         let what = || {

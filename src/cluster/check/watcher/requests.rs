@@ -4,9 +4,9 @@
 //! |---|---|---|
 //! | any | its epoch is committed; the topology of a `Fence` is the committed one | RING-7 |
 //! | any of a change | the sender has led the change's term, and knows no later one | ELECT-2 |
-//! | `Put`, `Get`, `Version`, `Absorb` | the receiver owns each key at that epoch | RING-6 |
-//! | `Discard` | the receiver does not own the ranges at that epoch | MOVE-3 |
-//! | `RaiseFloor` | all owners have promised, and are equal at or below the floor | KV-7 |
+//! | `Put`, `Get`, `Version`, `Absorb` | the receiver takes writes of each key at that epoch | RING-6 |
+//! | `Discard` | the receiver owns neither end of a range at that epoch | MOVE-3 |
+//! | `RaiseFloor` | the owners of each range's first token were asked to promise, and are equal below it | KV-7 |
 //! | `Drop`, `Absorb`, `Sync` | a repair or a clear has raised each floor in it | KV-7 |
 //!
 //! [`values`](super::values) checks the entries in a request, [`moves`](super::moves) the copies that a `Discard` drops,

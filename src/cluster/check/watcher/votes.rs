@@ -142,6 +142,10 @@ impl Watcher {
             }
             ElectionMessage::VoteRequest { term, newest } => {
                 history.candidates.insert((*term, from), *newest);
+                // `check_campaign` counts the pre-votes, but sees only the campaigns that a message starts.
+                if *term > self.elections.first_term + 1 && !history.pre_votes.contains_key(&(*term, from)) {
+                    return Some(found("ELECT-3", "found no pre-vote, expected a majority".to_owned()));
+                }
                 self.elections.on_acceptance(from, (newest.term, newest.epoch), promises_on_disk(world, from)?)
             }
             ElectionMessage::VoteAnswer { term, granted: true } => {

@@ -115,6 +115,13 @@ fn campaign_needs_pre_votes() {
 }
 
 #[test]
+fn vote_request_needs_a_pre_vote() {
+    let mut scene = Scene::new();
+    scene.elect(A, B, ElectionMessage::VoteRequest { term: scene.term + 9, newest: TopologyOrder::default() });
+    scene.finds("ELECT-3", "found no pre-vote");
+}
+
+#[test]
 fn vote_needs_a_current_candidate() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
