@@ -140,6 +140,12 @@ fn cleared_copy_may_be_dropped() {
     assert_seed_is_clean(8_017_936, Profile::Default);
 }
 
+/// A leader is deposed after its last commit of a removal, and goes on fencing the nodes.
+#[test]
+fn deposed_leader_may_announce_a_final_ring() {
+    assert_seed_is_clean(1_025, Profile::Default);
+}
+
 /// DET-1 across machines and versions: any engine change that alters a run changes these hashes.
 #[test]
 fn seed_hashes_are_pinned() {

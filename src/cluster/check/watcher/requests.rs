@@ -3,7 +3,7 @@
 //! | request | precondition | invariant |
 //! |---|---|---|
 //! | any | its epoch is committed; the topology of a `Fence` is the committed one | RING-7 |
-//! | any of a change | the sender has led the change's term, and knows no later one | ELECT-2 |
+//! | any of a change | the sender has led the change's term, and knows no later one unless it announces a final ring | ELECT-2 |
 //! | `Put`, `Get`, `Version`, `Absorb` | the receiver takes writes of each key at that epoch | RING-6 |
 //! | `Discard` | the receiver owns neither end of a range at that epoch | MOVE-3 |
 //! | `RaiseFloor` | the owners of each range's first token were asked to promise, and are equal below it | KV-7 |
@@ -52,7 +52,7 @@ impl Watcher {
     pub(super) fn check_request(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Finding> {
         let (invariant, what) = self
             .wrong_epoch(world, sent.from, request)
-            .or_else(|| self.wrong_leader(world, sent))
+            .or_else(|| self.wrong_leader(world, sent, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
         Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}': {what}", sent.name())))
     }
@@ -70,12 +70,16 @@ impl Watcher {
         (!is_committed).then(|| ("RING-7", what()))
     }
 
-    fn wrong_leader(&mut self, world: &World, sent: &Envelope) -> Option<(&'static str, String)> {
+    fn wrong_leader(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<(&'static str, String)> {
         let RequestId::Change { change, .. } = sent.request_id else { return None };
         // A leader that has removed itself may be gone before its last messages leave.
         let term = world.agent(sent.from)?.election().hard_state().term;
         if term != change.term {
-            return Some(("ELECT-2", format!("found a change of term {}, expected term {term}", change.term)));
+            // A deposed leader may still announce a final ring.
+            let is_final = self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
+            let announces = is_final && matches!(request, Request::Fence { .. });
+            let what = || format!("found a change of term {}, expected term {term}", change.term);
+            return (!announces).then(|| ("ELECT-2", what()));
         }
         let second = self.elections.on_leader(sent.from, term);
         second.map(|_| ("ELECT-1", format!("found two leaders of term {term}, expected one")))
