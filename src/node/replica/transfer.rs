@@ -9,7 +9,7 @@ use crate::types::sync::atomic::Ordering;
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
-    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch for each key.
+    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch again for each key.
     pub(super) fn transfer(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let epoch = request.epoch();
         check_epoch(epoch, self.topology_epoch())?;
@@ -102,6 +102,7 @@ impl Replica {
     }
 
     pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
+        check_epoch(epoch, self.topology_epoch())?;
         if self.topology.load().stage().is_some() {
             self.store.inherit(epoch, floors)?;
         } else {
@@ -153,6 +154,7 @@ impl Replica {
     }
 
     pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
+        check_epoch(epoch, self.topology_epoch())?;
         let has_true_floors = self.has_true_floors();
         let mut keys = Vec::new();
         let mut deleted = Vec::new();

@@ -146,6 +146,12 @@ fn deposed_leader_may_announce_a_final_ring() {
     assert_seed_is_clean(1_025, Profile::Default);
 }
 
+/// A replica gets a `Confirm` of the epoch before its topology.
+#[test]
+fn confirm_of_an_older_epoch_is_refused() {
+    assert_seed_is_clean(1_113, Profile::Default);
+}
+
 /// DET-1 across machines and versions: any engine change that alters a run changes these hashes.
 #[test]
 fn seed_hashes_are_pinned() {
