@@ -23,6 +23,7 @@ from tree_sitter import Language, Node, Parser
 
 # The share of each module's possible mutants that is chosen. Small modules need more for their score to mean something.
 SHARES = {"node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
+DRAWN, DRAWN_MODULES = 200, ("node", "protocol")
 # Tests and their models, simulated disks, code for other systems, prefetching, and the bytes of frames.
 SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line|protocol/wire)\b")
 SPARED_ATTRIBUTES = re.compile(r"#\[cfg\((all\()?(test|kvsim_bugs|windows|not\(unix)")
@@ -56,9 +57,18 @@ class Mutant:
 def choose():
     """Returns the chosen mutants of the working tree. One that was missed once stays, whatever its hash is now."""
     listed = {line.split()[0] for line in Path("tests/mutants.txt").read_text().splitlines() if line.strip()}
-    paths = [path for path in sorted(Path("src").rglob("*.rs")) if module_of(path) in SHARES]
-    mutants = [mutant for path in paths if not SPARED_FILES.search(str(path)) for mutant in find(path)]
-    return [mutant for mutant in mutants if mutant.rank < 1 or mutant.name in listed]
+    return [mutant for mutant in find_in(SHARES) if mutant.rank < 1 or mutant.name in listed]
+
+
+def draw(seed):
+    """Returns a random sample of all mutants of the node and its protocol. Nobody has written tests for it."""
+    mutants = find_in(DRAWN_MODULES)
+    return sorted(mutants, key=lambda mutant: hashlib.sha256(f"{seed} {mutant.name}".encode()).digest())[:DRAWN]
+
+
+def find_in(modules):
+    paths = [path for path in sorted(Path("src").rglob("*.rs")) if module_of(path) in modules]
+    return [mutant for path in paths if not SPARED_FILES.search(str(path)) for mutant in find(path)]
 
 
 def find(path):

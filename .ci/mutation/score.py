@@ -5,6 +5,7 @@ something else. Only these are tried. A failure, a hang or a memory blow-up is a
 """
 
 import os
+import re
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -18,15 +19,19 @@ LIST = Path("tests/mutants.txt")
 REASONS = ("equivalent: ", "speed only: ")
 SAMPLE_PER_MODULE = 6
 MAX_SEEDS_PER_MUTANT = 36
-BY_CAMPAIGN, BY_TEST, MISSED, NOT_REACHED = "caught by a campaign", "caught by a test", "missed", "not reached"
+# A mutant gets the first verdict that applies.
+VERDICTS = "violates an invariant", "a seed panics or hangs", "only a test fails", "missed", "not reached"
+BY_INVARIANT, BY_CRASH, BY_TEST, MISSED, NOT_REACHED = VERDICTS
+VIOLATION = re.compile(r"^[A-Z]+-\d+ ", re.MULTILINE)
 
 
 def main(arguments):
-    mutants, programs = build.build(rules.choose())
+    is_drawn = len(arguments) == 2 and arguments[0] == "draw"
+    mutants, programs = build.build(rules.draw(arguments[1]) if is_drawn else rules.choose())
     if arguments == ["build"]:
         print("\n".join(f"{kind} {path}" for kind, path in programs.items()))
         return None
-    selected = select(mutants, arguments)
+    selected = mutants if is_drawn else select(mutants, arguments)
     seeds = trials.seeds(programs["bin"])
     modules = {mutant.module for mutant in selected}
     tests = [test for test in trials.unit_tests(programs["lib"]) if test.module in modules]
@@ -39,6 +44,8 @@ def main(arguments):
         detail = f": {trial.name}" if trial else ""
         print(f"{len(verdicts)}/{len(selected)} {mutant.name} {verdict}{detail}", file=sys.stderr)
     report(verdicts)
+    if is_drawn:
+        return None
     return "\n".join(f"{LIST}: {problem}" for problem in check_list(mutants, verdicts, tests)) or None
 
 
@@ -49,7 +56,7 @@ def select(mutants, names):
         return [mutant for group in groups for mutant in group[:SAMPLE_PER_MODULE]]
     for name in names:
         if not any(mutant.name.startswith(name) for mutant in mutants):
-            sys.exit(f"no mutant is called {name}\nusage: .ci/mutation-score [sample|build|NAME..]")
+            sys.exit(f"no mutant is called {name}\nusage: .ci/mutation-score [sample|build|draw SEED|NAME..]")
     return [mutant for mutant in mutants if not names or mutant.name.startswith(tuple(names))]
 
 
@@ -57,22 +64,21 @@ def judge(mutant, seeds, tests):
     """Returns the verdict, and the trial that caught the mutant."""
     seeds = [seed for seed in seeds if mutant.name in seed.reached][:MAX_SEEDS_PER_MUTANT]
     tests = [test for test in tests if mutant.name in test.reached and test.module == mutant.module]
-    for verdict, candidates in (BY_CAMPAIGN, seeds), (BY_TEST, tests):
+    for verdict, candidates in (BY_CRASH, seeds), (BY_TEST, tests):
         for trial in sorted(candidates, key=lambda trial: trial.cpu_seconds):
-            if trial.catches(mutant):
-                return verdict, trial
+            if (output := trial.failure(mutant)) is not None:
+                return BY_INVARIANT if verdict == BY_CRASH and VIOLATION.search(output) else verdict, trial
     return MISSED if seeds or tests else NOT_REACHED, None
 
 
 def report(verdicts):
-    for wanted in MISSED, NOT_REACHED:
+    for wanted in BY_TEST, MISSED, NOT_REACHED:
         if found := [mutant for mutant, verdict in verdicts.items() if verdict == wanted]:
             print(f"\n{wanted}:", *found, sep="\n  ")
-    print("\n| module | mutants | caught | by campaigns | missed | not reached |\n|---|---:|---:|---:|---:|---:|")
-    for module in *rules.SHARES, "all":
+    print(f"\n| module | mutants | {' | '.join(VERDICTS)} |\n|---|---:|{'---:|' * len(VERDICTS)}")
+    for module in *sorted({mutant.module for mutant in verdicts}), "all":
         count = Counter(verdict for mutant, verdict in verdicts.items() if module in (mutant.module, "all"))
-        row = count.total(), count[BY_CAMPAIGN] + count[BY_TEST], count[BY_CAMPAIGN], count[MISSED], count[NOT_REACHED]
-        print(f"| {module} | {' | '.join(map(str, row))} |", flush=True)
+        print(f"| {module} | {count.total()} | {' | '.join(str(count[it]) for it in VERDICTS)} |", flush=True)
 
 
 def check_list(mutants, verdicts, tests):
@@ -88,7 +94,7 @@ def check_list(mutants, verdicts, tests):
         if line is None:
             if verdict == MISSED:
                 yield f"{mutant.name} was missed and has no line: write a test that catches it"
-        elif not line.startswith(REASONS) and not any(test.name == line and test.catches(mutant) for test in tests):
+        elif not line.startswith(REASONS) and all(test.failure(mutant) is None for test in tests if test.name == line):
             yield f"{line} does not catch {mutant.name}"
 
 

@@ -43,9 +43,10 @@ class Trial:
         if not passed:
             raise SystemExit(f"{output}\n{self.name} fails without a mutant")
 
-    def catches(self, mutant):
-        passed, _, _ = run(self.command, {"KVSIM_MUTANT": mutant.name}, round(3 + 5 * self.cpu_seconds))
-        return not passed
+    def failure(self, mutant):
+        """Returns the output if it fails with the mutant, else None."""
+        passed, _, output = run(self.command, {"KVSIM_MUTANT": mutant.name}, round(3 + 5 * self.cpu_seconds))
+        return None if passed else output
 
 
 def seeds(program):
