@@ -265,7 +265,7 @@ fn oversized_message_is_lost_and_reported() {
     assert!(!cluster.repair().unwrap().left_out.is_empty());
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
-    assert!(violations[0].starts_with("AV-2") && violations[0].contains("the frame limit is 2500"), "{violations:?}");
+    assert!(violations[0].starts_with("AV-2") && violations[0].contains("the frame limit of 2500"), "{violations:?}");
 }
 
 /// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.

@@ -102,7 +102,7 @@ fn rots_running(disk: &MemoryDisk, name: &str, bit: usize) {
     }
     let found = cluster.check().violations;
     assert!(
-        found.iter().any(|found| found.starts_with("WAL-3 node2: the log cannot be reread")),
+        found.iter().any(|found| found.starts_with("WAL-3 node2: rereads its log: found an error")),
         "{context}: {found:?}"
     );
 }

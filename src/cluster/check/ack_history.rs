@@ -15,7 +15,8 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::rules::{Holds, shown};
+use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+use super::rules::{Holds, shown, violation};
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
 use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
@@ -218,8 +219,8 @@ impl AckHistory {
     pub fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
         self.reads += 1;
         if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
-            let what = format!("KV-4 a read of {} returned version {}, which nobody wrote", shown(key), entry.version);
-            self.unwritten_reads.push(what);
+            let subject = format!("a read of {} returned version {}", shown(key), entry.version);
+            self.unwritten_reads.push(violation("KV-4", subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY));
         }
     }
 

@@ -1,6 +1,6 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use super::rules::shown;
+use super::rules::{sentence, shown, shown_version};
 use super::watcher::believed;
 use crate::cluster::world::World;
 use crate::ring::topology::TopologyRecord;
@@ -17,13 +17,15 @@ pub fn unfinished_work(world: &World, is_changing: bool, absent: &[String]) -> O
         return None;
     }
     if !world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
-        return Some("there is no leader".to_owned());
+        return Some(sentence("the cluster", "no leader", "one"));
     }
     if world.topology.stage().is_some() || (absent.is_empty() && is_changing) {
-        return Some("a ring change has not finished".to_owned());
+        return Some(sentence("the cluster", "an unfinished ring change", "none"));
     }
 
-    let work = |node| work_of(world, node, &present, absent).map(|work| format!("{} {work}", world.label(node)));
+    let work = |node: NodeId| {
+        work_of(world, node, &present, absent).map(|(found, expected)| sentence(world.label(node), found, expected))
+    };
     let nodes = || present.iter().copied();
     nodes().find_map(work).or_else(|| nodes().find_map(|node| difference(world, node, &present)))
 }
@@ -58,20 +60,27 @@ pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
         && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
 }
 
-fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<&'static str> {
-    let Some(process) = world.process(node) else { return Some("is down") };
+/// Returns the found and the expected state of a node that has work left.
+fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<(&'static str, &'static str)> {
+    let Some(process) = world.process(node) else { return Some(("it down", "it up")) };
     let replica = process.replica();
     let rules = [
-        (replica.topology_epoch() != world.topology.epoch(), "does not know the ring"),
-        (present.iter().any(|other| !world.is_believed_alive(node, *other)), "considers a live node dead"),
-        (replica.is_recovering() && absent.is_empty(), "has not been restored"),
-        (replica.has_foreign_data(), "has not handed over keys it does not own"),
-        (process.node.tasks().len() > 0, "has an unfinished operation"),
-        (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
-        (world.nodes.get(&node).is_some_and(|host| host.slow_until > world.now), "has an unfinished commit"),
+        (replica.topology_epoch() != world.topology.epoch(), "it at another epoch", "the newest epoch"),
+        (
+            present.iter().any(|other| !world.is_believed_alive(node, *other)),
+            "a live node dead in its view",
+            "it alive",
+        ),
+        (replica.is_recovering() && absent.is_empty(), "it recovering", "it restored"),
+        (replica.has_foreign_data(), "keys that it does not own", "them handed over"),
+        (process.node.tasks().len() > 0, "an unfinished operation", "none"),
+        (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "undelivered hints", "none"),
+        (world.nodes.get(&node).is_some_and(|host| host.slow_until > world.now), "an unfinished commit", "none"),
     ];
-    let broken = rules.into_iter().find_map(|(is_broken, what)| is_broken.then_some(what));
-    broken.or_else(|| is_log_too_long(world, node, replica.store()).then_some("has not merged its log"))
+    let broken = rules.into_iter().find_map(|(is_broken, found, expected)| is_broken.then_some((found, expected)));
+    broken.or_else(|| {
+        is_log_too_long(world, node, replica.store()).then_some(("a log that is mostly garbage", "a merged one"))
+    })
 }
 
 /// Returns true if more than half of a log is garbage, apart from its youngest segments.
@@ -99,7 +108,8 @@ fn has_future_floor(world: &World, node: NodeId, key: &Key, version: Version) ->
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
 fn difference(world: &World, node: NodeId, present: &[NodeId]) -> Option<String> {
     all_entries(world.store(node)?).find_map(|(key, entry)| {
-        let differs = |other: &&NodeId| match world.store(**other).and_then(|store| store.peek(&key).ok()?) {
+        let held_by = |other: NodeId| world.store(other).and_then(|store| store.peek(&key).ok()?);
+        let differs = |other: &&NodeId| match held_by(**other) {
             // Each replica turns an expired value into a tombstone in its own time.
             Some(held) if held.version == entry.version && held.value.is_none() != entry.value.is_none() => {
                 held.visible(world.latest_clock()).or(entry.visible(world.latest_clock())).is_some()
@@ -114,7 +124,12 @@ fn difference(world: &World, node: NodeId, present: &[NodeId]) -> Option<String>
 
         let replicas = world.topology.replicas(key.token()).as_slice().iter();
         let other = replicas.filter(|other| **other != node && present.contains(other)).find(differs)?;
-        Some(format!("{} and {} differ in {}", world.label(node), world.label(*other), shown(&key)))
+        let found = match held_by(*other).map(|held| held.version) {
+            Some(version) if version == entry.version => "another value or expiry".to_owned(),
+            version => shown_version(version),
+        };
+        let subject = format!("{}: its copy of {}", world.label(*other), shown(&key));
+        Some(sentence(subject, found, format!("version {} as on {}", entry.version, world.label(node))))
     })
 }
 

@@ -19,20 +19,39 @@ pub struct Finding {
     pub invariant: &'static str,
     /// The nodes involved, the one at fault first.
     pub nodes: Vec<NodeId>,
-    /// The rest of the sentence.
+    /// The rest of the sentence: `{subject}: found {found}, expected {expected}`.
     pub what: String,
 }
 
 impl Finding {
-    pub(crate) fn new(invariant: &'static str, nodes: &[NodeId], what: impl Into<String>) -> Finding {
-        Finding { invariant, nodes: nodes.to_vec(), what: what.into() }
+    pub(crate) fn new(
+        invariant: &'static str,
+        nodes: &[NodeId],
+        subject: impl Display,
+        found: impl Display,
+        expected: impl Display,
+    ) -> Finding {
+        Finding { invariant, nodes: nodes.to_vec(), what: sentence(subject, found, expected) }
     }
 
     /// Returns the whole sentence, with the `label` of each node.
     pub fn describe(&self, label: impl Fn(NodeId) -> String) -> String {
+        if self.nodes.is_empty() {
+            return format!("{} {}", self.invariant, self.what);
+        }
         let nodes: Vec<String> = self.nodes.iter().copied().map(label).collect();
         format!("{} {}: {}", self.invariant, nodes.join(", "), self.what)
     }
+}
+
+/// Returns the whole sentence of a violation that is reported as text, not as a [`Finding`].
+pub(crate) fn violation(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> String {
+    format!("{invariant} {}", sentence(subject, found, expected))
+}
+
+/// Returns the part of a violation that follows the invariant's name.
+pub(crate) fn sentence(subject: impl Display, found: impl Display, expected: impl Display) -> String {
+    format!("{subject}: found {found}, expected {expected}")
 }
 
 /// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
@@ -92,4 +111,9 @@ pub fn is_majority(level: Level) -> bool {
 /// Displays a key as violations name it.
 pub(crate) fn shown(key: &Key) -> impl Display {
     key.bytes().escape_ascii()
+}
+
+/// Displays a version, or its absence, as violations name it.
+pub(crate) fn shown_version(version: Option<Version>) -> String {
+    version.map_or_else(|| "no version".to_owned(), |version| format!("version {version}"))
 }

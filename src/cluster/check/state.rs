@@ -8,9 +8,11 @@ mod control_plane;
 mod copies;
 mod rings;
 
+use std::fmt::Display;
+
 use super::Checkers;
 use super::ack_history::MAX_FINDINGS;
-use super::rules::shown;
+use super::rules::{shown, violation};
 use crate::api::summary::down_note;
 use crate::api::{CheckReport, MessageCounts};
 use crate::cluster::world::World;
@@ -115,36 +117,44 @@ impl StateCheck<'_> {
     fn check_counters(&self) -> Vec<Option<String>> {
         let world = self.world;
         let hints = &self.hints;
-        let equation = "HINT-1 hints created = delivered + expired + dropped + pending";
-        let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
-        let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
+        let accounted = hints.ended.values().sum::<u64>() + hints.pending;
+        let mut results = vec![unequal(
+            "HINT-1",
+            &"hints created",
+            hints.created,
+            accounted,
+            "delivered + expired + dropped + pending",
+        )];
+        let mut equal = |counter: &dyn Display, found: u64, expected: u64, source: &str| {
+            results.push(unequal("STAT-1", counter, found, expected, source));
+        };
 
         let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = world.network.counts();
         let accounted = delivered + dropped + in_flight;
-        equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
+        equal(&"messages sent + duplicated", sent + duplicated, accounted, "delivered + dropped + in flight");
         let queued = world.queue.iter().chain(world.faults.waiting()).filter(|event| event.is_in_flight()).count();
-        equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
+        equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
 
         let counts = world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
-        equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
+        equal(&"operations issued", counts.issued, accounted, "ok + failed + indeterminate + in flight");
         let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         for ((status, total), sum) in totals.into_iter().zip(self.operations) {
-            equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
+            equal(&format_args!("operations {status}"), total, sum, "sum per coordinator + those without one");
         }
 
         let mut reads = 0;
         let mut served = 0;
         for (id, label, process) in world.running() {
             let stats = process.replica().store().stats();
-            equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
+            equal(&format_args!("{label}: reads"), stats.reads, stats.hits + stats.misses, "hits + misses");
             // A failed log counts reads that it does not serve.
             if world.is_readable(id) {
                 reads += stats.reads;
                 served += self.checkers.processes.get(&id).map_or(0, |notes| notes.values_read);
             }
         }
-        equal("reads of all nodes = reads the cluster has served", reads, served);
+        equal(&"reads of all nodes", reads, served, "reads that the cluster has served");
         results
     }
 
@@ -153,7 +163,8 @@ impl StateCheck<'_> {
         let acks = &self.checkers.acks;
         let values = &self.checkers.values;
         let lost = acks.lost_to_skew.count;
-        let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
+        let what =
+            || violation("KV-10", "acknowledged writes hidden by older ones", lost, "0, since no clock was ever wrong");
         report.add("KV-3", values.reads, None);
         report.add("KV-10", acks.writes, (lost > 0 && !self.world.faults.were_clocks_wrong()).then(what));
         report.add("KV-11", values.answers, None);
@@ -163,7 +174,14 @@ impl StateCheck<'_> {
 /// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
 /// its whole log again, and compare it with its table and cache.
 fn check_stores(world: &World, report: &mut CheckReport) {
-    let refusal = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
+    let refusal = |error| {
+        violation(
+            "FILE-1",
+            "the data directory",
+            format!("an error ({error})"),
+            "a directory that the next start accepts",
+        )
+    };
     report.add("FILE-1", 1, world.dir.directory.verify().err().map(refusal));
 
     let mut stores = 0;
@@ -178,7 +196,10 @@ fn check_stores(world: &World, report: &mut CheckReport) {
             }
             // `verify` first writes what is staged, and an injected disk fault has hit that write.
             Err(_) if !world.is_readable(id) => report.notes.push(failed_log(label)),
-            Err(error) => violations.push(format!("WAL-3 {label}: the log cannot be reread: {error}")),
+            Err(error) => {
+                let subject = format!("{label}: rereads its log");
+                violations.push(violation("WAL-3", subject, format!("an error ({error})"), "an intact log"));
+            }
         }
     }
     report.add("WAL-3, CACHE-1", stores, violations);
@@ -194,17 +215,19 @@ fn check_hints(world: &World, report: &mut CheckReport) {
             continue;
         }
         for (target, key) in process.node.hints().iter() {
-            let what =
-                |target| format!("HINT-2 {keeper} keeps a hint of {} for {target}, which is not a replica", shown(key));
             let is_misplaced = !topology.is_replica(target, key.token());
-            results.push(is_misplaced.then(|| what(world.label(target))));
+            results.push(is_misplaced.then(|| {
+                let subject = format!("{keeper}: keeps a hint for {}", shown(key));
+                violation("HINT-2", subject, format!("the target {}", world.label(target)), "a replica of the key")
+            }));
         }
     }
     report.add_each("HINT-2", results);
 }
 
-fn unequal(equation: &str, one: u64, other: u64) -> Option<String> {
-    (one != other).then(|| format!("{equation}: {one} is not {other}"))
+/// Compares a counter with the value that is `expected` from another `source`.
+fn unequal(invariant: &str, counter: &dyn Display, found: u64, expected: u64, source: &str) -> Option<String> {
+    (found != expected).then(|| violation(invariant, counter, found, format!("{expected} ({source})")))
 }
 
 fn failed_log(label: &str) -> String {

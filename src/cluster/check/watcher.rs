@@ -112,8 +112,10 @@ impl Checkers {
         let name = envelope.name();
         let bytes = envelope.body.data_bytes();
         let limit = world.config.limits.frame_bytes;
-        let what = format!("sends '{name}' with {bytes} bytes of keys and values, but the frame limit is {limit}");
-        self.violations.report(world, [Finding::new("AV-2", &[envelope.from], what)]);
+        let found = format!("{bytes} bytes of keys and values");
+        let expected = format!("a message within the frame limit of {limit} bytes");
+        self.violations
+            .report(world, [Finding::new("AV-2", &[envelope.from], format!("sends '{name}'"), found, expected)]);
     }
 
     /// Notes a new node. Its id may have belonged to a node that never joined.
@@ -311,8 +313,8 @@ impl Watcher {
         // An epoch from before the watcher was turned on has no record to compare with.
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
-        let what = || format!("has adopted a topology of epoch {} that is not committed", epoch.0);
-        is_wrong.then(|| Finding::new("RING-7", &[node], what()))
+        let subject = || format!("has adopted epoch {}", epoch.0);
+        is_wrong.then(|| Finding::new("RING-7", &[node], subject(), "an uncommitted topology", "a committed one"))
     }
 }
 

@@ -80,8 +80,10 @@ impl ElectionChecker {
         self.promises += 1;
         let mut findings = Vec::new();
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
-            let what = format!("sends its vote in term {term}, but its disk holds {on_disk}");
-            findings.push(Finding::new("ELECT-1", &[voter, candidate], what));
+            let subject = format!("sends its vote in term {term}");
+            let expected = VoterPromises { term, vote: Some(candidate), accepted: None };
+            let found = format!("{on_disk} on its disk");
+            findings.push(Finding::new("ELECT-1", &[voter, candidate], subject, found, expected));
         }
 
         if self.forgotten.remove(&(term, voter)) && !self.leaders.contains_key(&term) {
@@ -97,8 +99,14 @@ impl ElectionChecker {
             // The voter cannot know of its first vote, so neither it nor a second leader is at fault.
             self.split_terms.insert(term);
         } else {
-            let what = format!("votes for both in term {term}");
-            findings.push(Finding::new("ELECT-1", &[voter, first, candidate], what));
+            let subject = format!("votes in term {term}");
+            findings.push(Finding::new(
+                "ELECT-1",
+                &[voter, first, candidate],
+                subject,
+                "votes for two candidates",
+                "one",
+            ));
         }
         findings
     }
@@ -107,9 +115,12 @@ impl ElectionChecker {
     pub fn on_acceptance(&mut self, voter: NodeId, accepted: (u64, Epoch), on_disk: VoterPromises) -> Option<Finding> {
         self.promises += 1;
         let (term, Epoch(epoch)) = accepted;
-        let what = || format!("reports that it accepted epoch {epoch} in term {term}, but its disk holds {on_disk}");
         // Term 0 stands for a topology that no leader proposed to this node: it has only learned of the commit.
-        (term > 0 && on_disk.accepted < Some(accepted)).then(|| Finding::new("ELECT-1", &[voter], what()))
+        (term > 0 && on_disk.accepted < Some(accepted)).then(|| {
+            let subject = "reports that it accepted a topology";
+            let expected = format!("epoch {epoch} of term {term} or newer");
+            Finding::new("ELECT-1", &[voter], subject, format!("{on_disk} on its disk"), expected)
+        })
     }
 
     /// Notes that an operator has replaced the `dismissed` voters. The new voters may not know the old terms, and may
@@ -141,8 +152,14 @@ impl ElectionChecker {
         // The leader may never have sent its own vote.
         let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
         if term > self.first_term && votes * 2 <= voters.len() && !self.dismissed.contains(&leader) {
-            let what = format!("leads term {term} with only {votes} of {} votes", voters.len());
-            findings.push(Finding::new("ELECT-1", &[leader], what));
+            let found = format!("{votes} of {} votes", voters.len());
+            findings.push(Finding::new(
+                "ELECT-1",
+                &[leader],
+                format!("leads term {term}"),
+                found,
+                voters.len() / 2 + 1,
+            ));
         }
         findings
     }
@@ -159,7 +176,8 @@ impl ElectionChecker {
             return None;
         }
         let first = *self.leaders.entry(term).or_insert(leader);
-        (first != leader).then(|| Finding::new("ELECT-1", &[first, leader], format!("both lead term {term}")))
+        (first != leader)
+            .then(|| Finding::new("ELECT-1", &[first, leader], format!("lead term {term}"), "two leaders", "one"))
     }
 
     /// Checks that a message has not lowered the term of `node`, and has changed nothing if its `term` is over.
@@ -167,8 +185,11 @@ impl ElectionChecker {
         let has_fallen = after.promised.term < before.promised.term;
         let is_stale = term < before.promised.term;
         self.stale += u64::from(is_stale);
-        let what = || format!("a message of term {term} changed its state from {before} to {after}");
-        (has_fallen || (is_stale && before != after)).then(|| Finding::new("ELECT-2", &[node], what()))
+        (has_fallen || (is_stale && before != after)).then(|| {
+            let expected =
+                if is_stale { before.to_string() } else { format!("term {} or later", before.promised.term) };
+            Finding::new("ELECT-2", &[node], format!("handles a message of term {term}"), after, expected)
+        })
     }
 }
 
@@ -187,8 +208,8 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
         let against = disks.iter().filter(|(_, disk)| is_against(disk)).count();
         // A disk that cannot be read may hold a vote for the leader, so only those against it are counted.
         if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
-            let what = format!("leads term {term}, but {against} of {voters} voters have no record of that on disk");
-            findings.push(Finding::new("ELECT-1", &[leader], what));
+            let found = format!("{against} of {voters} voters with no record of that on disk");
+            findings.push(Finding::new("ELECT-1", &[leader], format!("leads term {term}"), found, "fewer than half"));
         }
     }
     findings
@@ -196,14 +217,16 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
 
 /// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
 pub fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Finding> {
-    let what = || format!("has {memory} in memory, but its disk holds {disk}");
-    (memory.term < disk.term || memory.accepted < disk.accepted).then(|| Finding::new("ELECT-2", &[node], what()))
+    let is_behind = memory.term < disk.term || memory.accepted < disk.accepted;
+    is_behind.then(|| {
+        Finding::new("ELECT-2", &[node], "keeps its promises in memory", memory, format!("{disk}, as on its disk"))
+    })
 }
 
 /// ELECT-3: checks that there is a leader. `voters` is empty unless they have had the time and the majority to elect one.
 pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Finding> {
-    let what = "can reach each other, but have had no leader for longer than an election takes";
-    (leaders == 0 && !voters.is_empty()).then(|| Finding::new("ELECT-3", voters, what))
+    let subject = "have been connected for longer than an election takes";
+    (leaders == 0 && !voters.is_empty()).then(|| Finding::new("ELECT-3", voters, subject, "no leader", "one"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! MEM-1 to MEM-5: compares each node's view of the others with the truth.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use super::Finding;
 use crate::types::{NodeId, Time};
@@ -16,6 +17,17 @@ pub struct MemberBelief {
     pub is_dead: bool,
     /// True if it is believed up, or only suspected.
     pub is_up: bool,
+}
+
+impl fmt::Display for MemberBelief {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match (self.is_dead, self.is_up) {
+            (true, _) => "dead",
+            (false, true) => "up",
+            (false, false) => "leaving",
+        };
+        write!(f, "node {} {state} at incarnation {}", self.node.0, self.incarnation)
+    }
 }
 
 /// The truth about the members, as three predicates on a node.
@@ -66,8 +78,11 @@ impl MembershipChecker {
     pub fn on_announced(&mut self, node: NodeId, started: Time, incarnation: u64) -> Option<Finding> {
         let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
         let is_wrong = incarnation < last || (incarnation == last && started != last_start);
-        let what = || format!("announces incarnation {incarnation}, but has already announced {last}");
-        is_wrong.then(|| Finding::new("MEM-3", &[node], what()))
+        is_wrong.then(|| {
+            let lowest = if started == last_start { "at least" } else { "more than" };
+            let expected = format!("{lowest} {last}, which it announced before");
+            Finding::new("MEM-3", &[node], "announces its incarnation", incarnation, expected)
+        })
     }
 
     /// MEM-1 to MEM-4: checks the view of `observer`.
@@ -80,23 +95,29 @@ impl MembershipChecker {
         self.beliefs += view.len() as u64;
         let mut findings = Vec::new();
         for &MemberBelief { node, incarnation, is_dead, is_up } in view {
-            let mut report = |invariant, what: &str| findings.push(Finding::new(invariant, &[observer, node], what));
+            let mut report = |invariant: &'static str, found: &str, expected: &str| {
+                findings.push(Finding::new(
+                    invariant,
+                    &[observer, node],
+                    "the first node's view of the second",
+                    found,
+                    expected,
+                ));
+            };
             let durable = self.durable(node);
             if incarnation > durable {
-                let what = format!(
-                    "sees the node at incarnation {incarnation}, but that node never stored more than {durable}"
-                );
-                report("MEM-3", &what);
+                let expected = format!("at most {durable}, the highest that it has stored");
+                report("MEM-3", &format!("incarnation {incarnation}"), &expected);
             }
             // A node that leaves stays in its own view until it is gone.
             if (truth.is_removed)(node) && node != observer {
-                report("MEM-4", "has the removed node in its view");
+                report("MEM-4", "a member", "none, since it was removed");
             }
             if is_up && (truth.is_gone)(node) {
-                report("MEM-1", "considers the node alive, but it has been down for longer than detection takes");
+                report("MEM-1", "it alive", "dead, since it has been down for longer than detection takes");
             }
             if is_dead && (truth.is_well)(node) {
-                report("MEM-2", "considers the node dead, but it is healthy");
+                report("MEM-2", "it dead", "alive, since it is healthy");
             }
         }
         findings
@@ -107,7 +128,7 @@ impl MembershipChecker {
         let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
         self.beliefs += views.len() as u64;
         let differing = others.iter().filter(|(_, view)| view != expected);
-        differing.map(|(other, _)| Finding::new("MEM-4", &[*one, *other], "their views differ")).collect()
+        differing.map(|(other, view)| first_difference([*one, *other], expected, view)).collect()
     }
 
     /// MEM-5: checks that `node` has dropped damaged gossip. `before` and `after` are its state and its count of
@@ -118,14 +139,26 @@ impl MembershipChecker {
         let (state_after, dropped_after) = after;
 
         let mut findings = Vec::new();
+        let subject = "receives damaged gossip";
         if state_before != state_after {
-            findings.push(Finding::new("MEM-5", &[node], "accepts damaged gossip"));
+            findings.push(Finding::new("MEM-5", &[node], subject, "a change of its state", "none"));
         }
         if *dropped_before + 1 != *dropped_after {
-            findings.push(Finding::new("MEM-5", &[node], "does not count damaged gossip as dropped"));
+            let found = format!("{dropped_after} messages counted as dropped");
+            findings.push(Finding::new("MEM-5", &[node], subject, found, *dropped_before + 1));
         }
         findings
     }
+}
+
+/// MEM-4: describes the first member on which the views of two `nodes` differ.
+fn first_difference(nodes: [NodeId; 2], first: &[MemberBelief], second: &[MemberBelief]) -> Finding {
+    let index = first.iter().zip(second).take_while(|(one, other)| one == other).count();
+    let belief =
+        |view: &[MemberBelief]| view.get(index).map_or_else(|| "no further member".to_owned(), MemberBelief::to_string);
+    let found = format!("{} in the second view", belief(second));
+    let expected = format!("{}, as in the first", belief(first));
+    Finding::new("MEM-4", &nodes, "have had time to agree on the members", found, expected)
 }
 
 #[cfg(test)]

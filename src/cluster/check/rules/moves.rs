@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Finding, Holds, QuorumClaim, shortfall};
+use super::{Finding, Holds, QuorumClaim, shortfall, shown};
 use crate::ring::topology::{Stage, TopologyRecord};
 use crate::ring::{Member, naive::NaiveRing};
 use crate::types::{Epoch, Level, NodeId, Replicas, Token, Version};
@@ -73,8 +73,9 @@ impl RebalanceChecker {
     pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Finding> {
         self.agreed += 1;
         if let Some(known) = self.record(record.epoch) {
-            let what = || format!("two different topologies are committed at epoch {}", record.epoch.0);
-            return (known != record).then(|| Finding::new("ELECT-1", &[node], what()));
+            let subject = || format!("commits epoch {}", record.epoch.0);
+            return (known != record)
+                .then(|| Finding::new("ELECT-1", &[node], subject(), "two different topologies", "one"));
         }
         if self.precedes_chain(record.epoch) {
             return None;
@@ -82,7 +83,7 @@ impl RebalanceChecker {
 
         let wrong = self.chain.values().next_back().and_then(|(newest, ..)| wrong_step(newest, record));
         self.insert(record);
-        wrong.map(|(invariant, what)| Finding::new(invariant, &[node], what))
+        wrong.map(|finding| Finding { nodes: vec![node], ..finding })
     }
 
     /// Returns the owners of a token; `None` if the ring changes at this epoch.
@@ -112,8 +113,9 @@ impl RebalanceChecker {
         // An unknown epoch has no write sets, so every node would seem to be at fault.
         self.record(epoch)?;
         let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
-        let what = || format!("accepts a key that it does not own at epoch {}", epoch.0);
-        (!is_owner).then(|| Finding::new("RING-6", &[node], what()))
+        let subject = || format!("stores a version at epoch {}", epoch.0);
+        (!is_owner)
+            .then(|| Finding::new("RING-6", &[node], subject(), "a key that it does not own", "only its own keys"))
     }
 
     /// MOVE-1: checks that enough old and enough new owners hold a write that is acknowledged while its range moves.
@@ -128,8 +130,8 @@ impl RebalanceChecker {
         self.writes += 1;
         let check = |(which, ring): (&str, &Arc<NaiveRing>)| {
             let (having, needed) = shortfall(level, &ring.owners(key.token()), &holds)?;
-            let holders = format!("{having} of the {which} owners hold, not {needed}");
-            Some(Finding::new("MOVE-1", &[node], format!("acknowledges {version} at epoch {epoch}, which {holders}")))
+            let subject = format!("acknowledges version {version} of {} at epoch {epoch}", shown(key));
+            Some(Finding::new("MOVE-1", &[node], subject, format!("it on {having} of the {which} replicas"), needed))
         };
         [("old", old), ("new", new)].into_iter().filter_map(check).collect()
     }
@@ -145,9 +147,10 @@ impl RebalanceChecker {
         let (_, _, next) = self.chain.get(&epoch)?;
         let owners = next.as_ref()?.owners(token);
         self.copied += 1;
-        let (having, _) = shortfall(Level::Quorum, &owners, holds)?;
-        let what = format!("serve reads from epoch {} on, but only {having} of them hold {version}", epoch.0);
-        Some(Finding::new("MOVE-2", owners.as_slice(), what))
+        let (having, needed) = shortfall(Level::Quorum, &owners, holds)?;
+        let subject = format!("serve reads from epoch {} on", epoch.0);
+        let found = format!("version {version} on {having} of them");
+        Some(Finding::new("MOVE-2", owners.as_slice(), subject, found, needed))
     }
 
     /// MOVE-3: checks that no read needs a copy that is dropped, and that enough of the remaining owners hold it durably.
@@ -155,47 +158,66 @@ impl RebalanceChecker {
         self.dropped += 1;
         let epoch = copy.epoch.0;
         let mut sets = self.write_sets(copy.epoch, copy.key.token());
-        let what = match (sets.next(), sets.next()) {
-            (None, _) => format!("drops copies at epoch {epoch}, which is not committed"),
-            (_, Some(_)) => format!("drops copies at epoch {epoch}, while the old owners still serve reads"),
-            (Some(owners), None) => {
-                let (having, _) = shortfall(copy.level, &owners, holds)?;
-                format!("drops {} at epoch {epoch}: {having} of {} owners hold it", copy.version, owners.len())
-            }
+        let wrong = |found: &str, expected: &str| {
+            let subject = format!("drops version {} of {} at epoch {epoch}", copy.version, shown(copy.key));
+            Some(Finding::new("MOVE-3", &[copy.node], subject, found, expected))
         };
-        Some(Finding::new("MOVE-3", &[copy.node], what))
+        match (sets.next(), sets.next()) {
+            (None, _) => wrong("an uncommitted epoch", "a committed one"),
+            (_, Some(_)) => wrong("that the old replicas still serve reads", "that only the new ones do"),
+            (Some(owners), None) => {
+                let (having, needed) = shortfall(copy.level, &owners, holds)?;
+                wrong(&format!("it on {having} of {} replicas", owners.len()), &needed.to_string())
+            }
+        }
     }
 }
 
-/// Checks that `next` may be committed right after `last`. Returns the violated invariant and the reason.
-pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<(&'static str, String)> {
-    let wrong = |name, why: &str| Some((name, format!("epoch {} after {}: {why}", next.epoch.0, last.epoch.0)));
+/// Checks that `next` may be committed right after `last`. The finding names no node.
+pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<Finding> {
+    let wrong = |invariant: &'static str, found: &str, expected: &str| {
+        Some(Finding::new(invariant, &[], format!("the topology after epoch {}", last.epoch.0), found, expected))
+    };
     if next.epoch.0 != last.epoch.0 + 1 {
-        return wrong("ELECT-1", "the epochs are not consecutive");
+        return wrong("ELECT-1", &format!("epoch {}", next.epoch.0), &(last.epoch.0 + 1).to_string());
     }
-    if next.next_node < last.next_node || next.cleared_before < last.cleared_before {
-        return wrong("ELECT-1", "it reverts committed state");
+    if next.next_node < last.next_node {
+        return wrong(
+            "ELECT-1",
+            &format!("the next node id {}", next.next_node.0),
+            &format!("at least {}", last.next_node.0),
+        );
+    }
+    if next.cleared_before < last.cleared_before {
+        let found = format!("a clear up to version {}", next.cleared_before);
+        return wrong("ELECT-1", &found, &format!("at least {}", last.cleared_before));
     }
 
     let same_ring = next.members == last.members;
     match (&last.change, &next.change) {
         // An empty ring has no data to move, so its first members need no stages.
         (None, None) if same_ring || last.members.is_empty() => None,
-        (None, None) => wrong("MOVE-4", "the ring changes without going through the stages"),
+        (None, None) => wrong("MOVE-4", "a new ring at once", "a change that goes through the stages"),
         (None, Some((Stage::Fencing, _))) if same_ring => None,
-        (None, Some((stage, _))) => wrong("MOVE-4", &format!("a change begins with {}", stage.name())),
+        (None, Some((stage, _))) => {
+            let ring = if same_ring { "the old" } else { "a new" };
+            let found = format!("a change that begins at stage {} on {ring} ring", stage.name());
+            wrong("MOVE-4", &found, &format!("stage {} on the old ring", Stage::Fencing.name()))
+        }
         (Some((_, coming)), Some((_, other))) if coming != other || !same_ring => {
-            wrong("MOVE-5", "another change begins before this one is over")
+            wrong("MOVE-5", "a second ring change", "the first one to end before it")
         }
         (Some((from, _)), Some((to, _))) if from == to || STAGES.windows(2).any(|pair| pair == [*from, *to]) => None,
-        (Some((from, _)), Some((to, _))) => wrong("MOVE-4", &format!("{} after {}", to.name(), from.name())),
+        (Some((from, _)), Some((to, _))) => {
+            wrong("MOVE-4", &format!("stage {}", to.name()), &format!("stage {} or the next one", from.name()))
+        }
         (Some((Stage::Retiring, coming)), None) if next.members == *coming => None,
         // A change may be aborted before reads ask the new owners, and at any stage if it would leave no node.
         (Some((stage, coming)), None) if same_ring && (*stage < Stage::ReadBoth || coming.is_empty()) => None,
         (Some((stage, _)), None) => {
-            let stage = stage.name();
-            let why = format!("a change at stage {stage} was neither completed nor rolled back in time");
-            wrong("MOVE-4", &why)
+            let found = format!("a change that ends at stage {}", stage.name());
+            let expected = "the new ring after the last stage, or the old ring before reads ask the new replicas";
+            wrong("MOVE-4", &found, expected)
         }
     }
 }

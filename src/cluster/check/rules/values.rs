@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::{Finding, Holds, QuorumClaim, is_majority, needed, shortfall, shown};
+use super::{Finding, Holds, QuorumClaim, is_majority, needed, shortfall, shown, shown_version};
 use crate::types::{ByToken, Key, Level, NodeId, Replicas, Time, Version};
 
 /// Checks reads, writes and merges.
@@ -58,7 +58,8 @@ impl ValueChecker {
     /// has `held` of the key, and above all that its log had when it started.
     pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {
         let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
-        Some(Finding::new("KV-10", &[coordinator], format!("assigns version {version}, but already holds {held}")))
+        let expected = format!("one above {held}, which it already holds");
+        Some(Finding::new("KV-10", &[coordinator], "assigns a version", version, expected))
     }
 
     /// KV-2: checks that enough `owners` hold an acknowledged write durably. Without owners the write is only noted:
@@ -73,9 +74,14 @@ impl ValueChecker {
         let owners = owners?;
         self.writes += 1;
         let (having, needed) = shortfall(write.level, &owners, holds)?;
-        let key = shown(write.key);
-        let what = format!("acknowledges {version} of {key}, which {having} of its owners hold durably, not {needed}");
-        Some(Finding::new("KV-2", &[write.node], what))
+        let subject = format!("acknowledges version {version} of {}", shown(write.key));
+        Some(Finding::new(
+            "KV-2",
+            &[write.node],
+            subject,
+            format!("it durable on {having} of {} replicas", owners.len()),
+            needed,
+        ))
     }
 
     /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no later read misses it.
@@ -87,10 +93,14 @@ impl ValueChecker {
         }
 
         let (having, needed) = shortfall(Level::Quorum, owners, holds)?;
-        let key = shown(read.key);
-        let version = read.version;
-        let what = format!("returns {version} of {key}, which {having} of its owners hold, not {needed}");
-        Some(Finding::new("KV-5", &[read.node], what))
+        let subject = format!("returns version {} of {}", read.version, shown(read.key));
+        Some(Finding::new(
+            "KV-5",
+            &[read.node],
+            subject,
+            format!("it on {having} of {} replicas", owners.len()),
+            needed,
+        ))
     }
 
     /// Notes the start of an operation. `acked` is the newest version of its key that was acknowledged at any level.
@@ -114,17 +124,17 @@ impl ValueChecker {
         is_excused: impl FnOnce(Version) -> bool,
     ) -> Option<Finding> {
         let (bound, is_promised) = self.bounds.remove(&operation)?;
-        let found = found.unwrap_or(Version::ZERO);
-        let is_stale = found < bound && !is_excused(bound);
+        let is_stale = found.unwrap_or(Version::ZERO) < bound && !is_excused(bound);
         if !is_promised {
             self.stale += u64::from(is_stale);
             return None;
         }
 
         self.reads += 1;
-        let key = shown(key);
-        let what = || format!("finds {found} of {key}, though {bound} was acknowledged before the read began");
-        is_stale.then(|| Finding::new("KV-3", &[coordinator], what()))
+        is_stale.then(|| {
+            let expected = format!("at least {bound}, which was acknowledged before the read began");
+            Finding::new("KV-3", &[coordinator], format!("reads {}", shown(key)), shown_version(found), expected)
+        })
     }
 
     /// KV-6: checks that the version of a failed put has no `holders`.
@@ -134,18 +144,22 @@ impl ValueChecker {
             return None;
         }
         self.failed.insert(version);
-        let what = || format!("reports a put of {version} as failed, but a replica holds it");
-        (!holders.is_empty()).then(|| Finding::new("KV-6", &[&[coordinator], holders].concat(), what()))
+        (!holders.is_empty()).then(|| {
+            let subject = format!("reports the put of version {version} as failed");
+            let found = format!("it on {} of the replicas", holders.len());
+            Finding::new("KV-6", &[&[coordinator], holders].concat(), subject, found, "none")
+        })
     }
 
     /// KV-9, KV-6 and REP-1: checks that a merge has not lowered the version of a key, nor stored a failed put.
     pub fn on_merged(&mut self, node: NodeId, before: Option<Version>, after: Option<Version>) -> Option<Finding> {
         self.merges += 1;
         if after < before {
-            return Some(Finding::new("KV-9", &[node], "has an older version after a merge than before"));
+            let expected = format!("{} or newer, as before the merge", shown_version(before));
+            return Some(Finding::new("KV-9", &[node], "has merged an entry", shown_version(after), expected));
         }
         let failed = after.filter(|after| self.failed.contains(after))?;
-        Some(Finding::new("KV-6", &[node], format!("stores {failed}, whose put had failed")))
+        Some(Finding::new("KV-6", &[node], format!("stores version {failed}"), "a copy of a failed put", "none"))
     }
 
     /// KV-11: checks that a client has its answer within the timeout.
@@ -153,10 +167,18 @@ impl ValueChecker {
         self.answers += 1;
         // Writes and failed reads do not reach `on_found`, so their bounds would stay for ever.
         self.bounds.remove(&operation);
-        let what = || format!("answers after {} us, but the timeout is {} us", took.0, timeout.0);
-        (took > timeout).then(|| Finding::new("KV-11", &[coordinator], what()))
+        (took > timeout).then(|| {
+            let found = format!("a latency of {} us", took.0);
+            let expected = format!("at most the timeout of {} us", timeout.0);
+            Finding::new("KV-11", &[coordinator], "answers a client", found, expected)
+        })
     }
 }
+
+/// The entry that a violation of KV-4 has found.
+pub(crate) const UNWRITTEN_ENTRY: &str = "a value or expiry that nobody wrote";
+/// The entry that KV-4 expects.
+pub(crate) const WRITTEN_ENTRY: &str = "one that a client wrote";
 
 #[cfg(test)]
 mod tests;

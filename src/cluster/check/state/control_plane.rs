@@ -8,7 +8,7 @@ use crate::api::CheckReport;
 use crate::cluster::check::disks::{incarnation_on_disk, written_promises};
 use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
 use crate::cluster::check::rules::moves::wrong_step;
-use crate::cluster::check::rules::{Finding, election};
+use crate::cluster::check::rules::{Finding, election, violation};
 use crate::cluster::check::watcher::{
     belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, voter_state,
 };
@@ -82,7 +82,14 @@ impl StateCheck<'_> {
         let results = world.running().map(|(id, label, process)| {
             let heard = self.checkers.processes.get(&id).map_or(0, |notes| notes.damaged_heard);
             let dropped = process.agent().membership().dropped();
-            (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))
+            (heard != dropped).then(|| {
+                violation(
+                    "MEM-5",
+                    format!("{label}: has received damaged gossip"),
+                    format!("{dropped} messages dropped"),
+                    heard,
+                )
+            })
         });
         report.add_each("MEM-5", results);
     }
@@ -125,7 +132,7 @@ fn check_chain(world: &World, report: &mut CheckReport) {
 
     // The nodes may be several epochs apart. Only steps between consecutive epochs can be checked.
     let wrong = chain.values().filter_map(|record| wrong_step(record, chain.get(&record.epoch.next())?));
-    report.add("MOVE-4, MOVE-5", chain.len() as u64, wrong.map(|(invariant, what)| format!("{invariant} {what}")));
+    report.add("MOVE-4, MOVE-5", chain.len() as u64, sentences(world, wrong));
 }
 
 fn sentences(world: &World, findings: impl IntoIterator<Item = Finding>) -> Vec<String> {

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::StateCheck;
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
-use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown};
+use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version, violation};
 use crate::cluster::check::watcher::values::is_new_owner;
 use crate::cluster::world::World;
 use crate::node::Replica;
@@ -39,20 +40,26 @@ impl StateCheck<'_> {
             let cleared_before = process.replica().topology().record().cleared_before;
             let read = world.each_version(id, &mut |key, entry| {
                 values += 1;
-                let copy = || format!("{label} holds version {} of {}", entry.version, shown(&key));
+                let copy = || format!("{label}: holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
-                    failed.push(format!("KV-6 {}, whose put failed", copy()));
+                    failed.push(violation("KV-6", copy(), "a copy of a failed put", "none"));
                 }
                 if entry.version <= cleared_before {
-                    report.violations.push(format!("KV-7 {label} holds {} from before a clear", shown(&key)));
+                    let expected = format!("only versions above {cleared_before}");
+                    report.violations.push(violation("KV-7", copy(), "a copy from before a clear", expected));
                 }
                 if !acks.is_written(&key, &entry, world.latest_clock()) {
-                    unwritten.push(format!("KV-4 {} with a value or expiry that nobody wrote", copy()));
+                    unwritten.push(violation("KV-4", copy(), UNWRITTEN_ENTRY, WRITTEN_ENTRY));
                 }
                 census.held.entry(key).or_default().push((id, entry.version));
             });
             if let Err(error) = read {
-                report.add("MOVE-6", 0, [format!("MOVE-6 {label} cannot be read: {error}")]);
+                let subject = format!("{label}: reads its keys");
+                report.add(
+                    "MOVE-6",
+                    0,
+                    [violation("MOVE-6", subject, format!("an error ({error})"), "a readable store")],
+                );
             }
         }
 
@@ -124,7 +131,9 @@ impl CopyCensus<'_> {
                 *pending.entry(id).or_default() += 1;
                 None
             } else {
-                Some(format!("MOVE-6 {} holds {}, which it does not own", world.label(id), shown(key)))
+                let subject = format!("{}: holds {}", world.label(id), shown(key));
+                let replicas = world.labels_of(world.topology.replicas(key.token()).as_slice()).join(" ");
+                Some(violation("MOVE-6", subject, "a copy that it does not own", format!("copies only on {replicas}")))
             }
         });
         report.add_each("MOVE-6 (no orphans)", results);
@@ -144,7 +153,10 @@ impl CopyCensus<'_> {
         let copies = self.copies(key).filter(|(id, held)| replicas.contains(*id) && *held >= write.version).count();
         // KV-1 reports a write that power losses have destroyed. A node that joins later cannot get it.
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
-        is_short.then(|| format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)))
+        is_short.then(|| {
+            let subject = format!("version {} of {}", write.version, shown(key));
+            violation("MOVE-6", subject, format!("it on {copies} of {} replicas", replicas.len()), due)
+        })
     }
 
     /// Returns true for a delete that a majority has confirmed, and of which no power loss has taken a copy.
@@ -167,7 +179,8 @@ impl CopyCensus<'_> {
         let entry = |id| world.store(id)?.peek(key).ok()?;
         let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(world.now).is_some());
         let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
-        Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), world.label(id)))
+        let subject = format!("{}: shows a value of {}", world.label(id), shown(key));
+        Some(violation("KV-7", subject, format!("version {version}"), format!("the delete of version {deleted}")))
     }
 
     /// Returns true if `node` cannot have the delete `version`, and the floor of a replica stands for it. That floor hides
@@ -187,7 +200,13 @@ impl CopyCensus<'_> {
     /// REP-2: checks that the replicas of a key are equal.
     fn check_equal(&self, key: &Key) -> Option<String> {
         let versions: BTreeSet<Option<Version>> = self.readable(key).map(|node| self.version(node, key)).collect();
-        (versions.len() > 1).then(|| format!("REP-2 {}: its replicas differ after a repair", shown(key)))
+        (versions.len() > 1).then(|| {
+            let copy =
+                |node: NodeId| format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node));
+            let copies: Vec<String> = self.readable(key).map(copy).collect();
+            let subject = format!("the replicas of {} after a repair", shown(key));
+            violation("REP-2", subject, copies.join(" and "), "the same version on all")
+        })
     }
 
     /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The watcher checks them as they happen.
@@ -201,10 +220,14 @@ impl CopyCensus<'_> {
 
         // Writes go to both rings during the first three epochs of a change.
         let into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
-        if matches!(into_change, Some(0..3)) && !(is_confirmed(level, old) && is_confirmed(level, new)) {
-            return Some(format!(
-                "MOVE-1 {name}: version {version} was acknowledged by too few replicas of the old or the new ring"
-            ));
+        if matches!(into_change, Some(0..3)) {
+            for (which, owners) in [("old", old), ("new", new)] {
+                if let Some((having, wanted)) = shortfall(level, owners, |node| write.confirmed.contains(node)) {
+                    let subject = format!("version {version} of {name} was acknowledged");
+                    let found = format!("it confirmed by {having} of the {which} replicas");
+                    return Some(violation("MOVE-1", subject, found, wanted));
+                }
+            }
         }
 
         // MOVE-2 and MOVE-3 ask for a quorum of copies, which a write below a quorum may never have had.
@@ -218,17 +241,19 @@ impl CopyCensus<'_> {
         let due = if into_change.is_some() { level } else { Level::Quorum };
         if stage >= Stage::ReadBoth
             && short(Level::Quorum, new).is_some()
-            && let Some((having, _)) = short(due, new)
+            && let Some((having, wanted)) = short(due, new)
         {
-            return Some(format!("MOVE-2 {name}: the new owners serve reads, but only {having} hold {version}"));
+            let subject = format!("the new replicas of {name} serve reads");
+            return Some(violation("MOVE-2", subject, format!("version {version} on {having} of them"), wanted));
         }
 
         // Reads no longer ask the old owners, so those may drop their copies.
         if stage >= Stage::Retiring {
             return None;
         }
-        let (having, _) = short(Level::Quorum, old)?;
-        Some(format!("MOVE-3 {name}: the old owners still serve reads, but only {having} hold {version}"))
+        let (having, wanted) = short(Level::Quorum, old)?;
+        let subject = format!("the old replicas of {name} still serve reads");
+        Some(violation("MOVE-3", subject, format!("version {version} on {having} of them"), wanted))
     }
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
@@ -252,10 +277,9 @@ impl CopyCensus<'_> {
                 destroyed += 1;
             } else {
                 let holders = world.labels_of(write.confirmed.as_slice()).join(" ");
-                return Some(format!(
-                    "KV-1 {}: acknowledged version {version} is lost (it was on {holders})",
-                    shown(key)
-                ));
+                let subject = format!("the newest copy of {}", shown(key));
+                let expected = format!("the acknowledged version {version} (it was on {holders})");
+                return Some(violation("KV-1", subject, shown_version(newest), expected));
             }
             None
         });

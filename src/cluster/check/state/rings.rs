@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::StateCheck;
 use crate::api::CheckReport;
+use crate::cluster::check::rules::violation;
 use crate::cluster::world::World;
 use crate::ring::naive::NaiveRing;
 use crate::ring::{Member, Ring};
-use crate::types::{Token, TokenRange};
+use crate::types::{Replicas, Token, TokenRange};
 
 impl StateCheck<'_> {
     /// Checks the ring and the epochs. A topology never changes, so the result for its ring is cached.
@@ -38,9 +39,17 @@ impl StateCheck<'_> {
             // Most nodes share the topology itself, which spares the comparison of all tokens.
             let is_same = Arc::ptr_eq(&topology, &world.topology) || topology.ring() == world.topology.ring();
             results.push(if own == newest && !is_same {
-                Some(format!("RING-7 {label} has a different ring at epoch {own}"))
+                Some(violation(
+                    "RING-7",
+                    format!("{label}: is at epoch {own}"),
+                    "a different ring",
+                    "the ring of that epoch",
+                ))
             } else {
-                (own > newest).then(|| format!("RING-7 {label} is at epoch {own}, but the newest is {newest}"))
+                (own > newest).then(|| {
+                    let subject = format!("{label}: has adopted a topology");
+                    violation("RING-7", subject, format!("epoch {own}"), format!("at most {newest}, the newest"))
+                })
             });
         }
         report.add_each("RING-7", results);
@@ -78,7 +87,10 @@ fn check_replica_status(world: &World, naive: &NaiveRing, probes: &[Token]) -> V
         let owners = naive.owners(token);
         for (&id, label) in &world.labels {
             if world.topology.is_replica(id, token) != owners.contains(id) {
-                violations.push(format!("RING-6 {label} has the wrong replica status for {:016x}", token.0));
+                let (found, expected) =
+                    if owners.contains(id) { ("no replica", "a replica") } else { ("a replica", "no replica") };
+                let subject = format!("{label}: its role for token {:016x}", token.0);
+                violations.push(violation("RING-6", subject, found, expected));
             }
         }
     }
@@ -99,9 +111,12 @@ fn join_order(ring: &Ring, members: &[Member], copies: u8) -> Vec<String> {
     let is_sorted = ring.tokens().is_sorted_by(|(one, _), (other, _)| one < other);
     let reversed: Vec<Member> = members.iter().rev().cloned().collect();
     let is_same = Ring::new(&reversed, copies) == *ring;
-    let rules =
-        [(is_sorted, "the tokens are not sorted and unique"), (is_same, "the ring depends on the order of joining")];
-    rules.into_iter().filter(|(holds, _)| !holds).map(|(_, what)| format!("RING-1 {what}")).collect()
+    let rules = [
+        (is_sorted, "the tokens of the ring", "one out of order or repeated", "ascending order"),
+        (is_same, "the members join in reverse order", "a different ring", "the same ring"),
+    ];
+    let broken = rules.into_iter().filter(|(holds, ..)| !holds);
+    broken.map(|(_, subject, found, expected)| violation("RING-1", subject, found, expected)).collect()
 }
 
 /// RING-2 and RING-3: checks that every probe has the `wanted` number of owners: those of the naive ring, in its order.
@@ -109,11 +124,14 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
     let mut violations = Vec::new();
     for &token in probes {
         let owners = ring.owners(token);
+        let subject = || format!("the replicas of token {:016x}", token.0);
         if owners.len() != wanted {
-            violations.push(format!("RING-2 {:016x} has {} owners, not {wanted}", token.0, owners.len()));
+            violations.push(violation("RING-2", subject(), owners.len(), wanted));
         }
-        if *owners != naive.owners(token) {
-            violations.push(format!("RING-3 the owners of {:016x} differ from the reference implementation", token.0));
+        let reference = naive.owners(token);
+        if *owners != reference {
+            let expected = format!("{}, as in the reference implementation", shown_ids(&reference));
+            violations.push(violation("RING-3", subject(), shown_ids(owners), expected));
         }
     }
     violations
@@ -130,7 +148,13 @@ fn removal(naive: &NaiveRing, probes: &[Token], members: &[Member], copies: u8) 
         let displaced = before.without(&after);
         gained.as_slice().iter().any(|node| *node != last.id) || displaced.len() > gained.len()
     });
-    wrong.map(|token| format!("RING-4 {} moves {:016x} between other nodes", last.label, token.0)).collect()
+    let describe = |token: &Token| {
+        let subject = format!("{}: joins and changes the replicas of token {:016x}", last.label, token.0);
+        let expected =
+            format!("{} with at most one replaced by node {}", shown_ids(&earlier.owners(*token)), last.id.0);
+        violation("RING-4", subject, shown_ids(&naive.owners(*token)), expected)
+    };
+    wrong.map(describe).collect()
 }
 
 /// RING-5: checks that each node's share of the ring, which is Beta distributed, is within six standard deviations.
@@ -151,10 +175,17 @@ fn shares(ring: &Ring, members: &[Member]) -> Vec<String> {
         let deviation = (own * (total - own) / (total * total * (total + 1.0))).sqrt();
         // A single node has no deviation, so rounding errors need a margin of their own.
         if f64::abs(share - mean) > 6.0 * deviation + 1e-9 {
-            violations.push(format!("RING-5 {} has {share:.3} of the ring, expected about {mean:.3}", member.label));
+            let subject = format!("{}: its share of the ring", member.label);
+            violations.push(violation("RING-5", subject, format!("{share:.3}"), format!("about {mean:.3}")));
         }
     }
     violations
+}
+
+/// Displays replicas by their ids: `nodes [1, 3]`.
+fn shown_ids(replicas: &Replicas) -> String {
+    let ids: Vec<u32> = replicas.as_slice().iter().map(|node| node.0).collect();
+    format!("nodes {ids:?}")
 }
 
 /// Enough for all tokens of a usual cluster, and few enough for the largest.

@@ -183,7 +183,10 @@ fn detects_unreadable_log() {
     disk.fail_reads(ReadFault::Error);
     let violations = cluster.check().violations;
     assert!(violations.iter().any(|violation| violation.starts_with("WAL-3 a")), "{violations:?}");
-    assert!(violations.iter().any(|violation| violation.starts_with("MOVE-6 a cannot be read")), "{violations:?}");
+    assert!(
+        violations.iter().any(|violation| violation.starts_with("MOVE-6 a: reads its keys: found an error")),
+        "{violations:?}"
+    );
 }
 
 /// What is done to a data directory behind the back of the session that has it open.

@@ -65,9 +65,9 @@ impl Checkers {
         if able_since < started && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
-            let what =
-                format!("{how} {operation} that began at {} us, though it could reach enough replicas", started.0);
-            self.violations.report(world, [Finding::new("AV-1", &[coordinator], what)]);
+            let subject = format!("{how} {operation} that began at {} us", started.0);
+            let expected = "success, since it could reach enough replicas";
+            self.violations.report(world, [Finding::new("AV-1", &[coordinator], subject, "an error", expected)]);
         }
     }
 

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::availability::Impairment;
 use crate::cluster::check::Checkers;
 use crate::cluster::check::probes::Probe;
-use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::check::rules::{Finding, shown, shown_version};
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::{Refusal, Reply};
@@ -111,8 +111,8 @@ impl Checkers {
             if reply.is_ok() {
                 confirmations.confirm(&key, confirmation, world);
                 if self.lacks(world, node, &key, confirmation) {
-                    let what = format!("confirms {version} of {}, but does not hold it", shown(&key));
-                    self.violations.report(world, [Finding::new("KV-2", &[node], what)]);
+                    let subject = format!("confirms a write of {}", shown(&key));
+                    self.violations.report(world, [missing_version("KV-2", world, node, subject, &key, version)]);
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= watcher.floor {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
@@ -169,8 +169,8 @@ impl Checkers {
         let may_have_lost = confirmations.has_lost_power && world.config.sync != SyncPolicy::Always;
         let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
-            let what = "finds its log damaged, but no fault has damaged it";
-            self.violations.report(world, [Finding::new("WAL-4", &[node], what)]);
+            let found = if found_damage { "a damaged log" } else { "that it has lost records" };
+            self.violations.report(world, [Finding::new("WAL-4", &[node], "restarts", found, INTACT_LOG)]);
         }
         self.violations.report(world, self.losses_of(world, node));
     }
@@ -180,8 +180,9 @@ impl Checkers {
         self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
         if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
-            let what = "is told that its log was rolled back, but no fault has done that";
-            self.violations.report(world, [Finding::new("WAL-4", &[node], what)]);
+            let finding =
+                Finding::new("WAL-4", &[node], "hears from another node", "that its log was rolled back", INTACT_LOG);
+            self.violations.report(world, [finding]);
         }
     }
 
@@ -190,7 +191,7 @@ impl Checkers {
         let (Some(watcher), Some(store)) = (&self.watcher, world.store(node)) else { return Vec::new() };
         let mut findings = Vec::new();
         if store.failure().is_some() && watcher.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
-            findings.push(Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault"));
+            findings.push(Finding::new("WAL-6", &[node], "had no disk fault", "a stopped log", "a working one"));
         }
 
         let Some(confirmations) = watcher.confirmed.get(&node) else { return findings };
@@ -199,9 +200,8 @@ impl Checkers {
                 && self.lacks(world, node, key, due)
             {
                 let (version, _) = due;
-                let what =
-                    format!("confirmed {version} of {}, but has lost it, and no fault explains that", shown(key));
-                findings.push(Finding::new("KV-2", &[node], what));
+                let subject = format!("confirmed a write of {} that no fault may take", shown(key));
+                findings.push(missing_version("KV-2", world, node, subject, key, version));
             }
         }
         findings
@@ -226,8 +226,11 @@ impl Checkers {
                 && owners.as_slice().iter().all(keeps)
                 && watcher.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
         });
-        let what = |key| format!("counts as restored, but lacks the last acknowledged write of {}", shown(key));
-        self.violations.report(world, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
+        let finding = missing.map(|(key, write)| {
+            let subject = format!("counts as restored with the last acknowledged write of {}", shown(key));
+            missing_version("KV-1", world, node, subject, key, write.version)
+        });
+        self.violations.report(world, finding);
     }
 
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
@@ -247,8 +250,12 @@ impl Checkers {
             };
             held.get(*key).copied() < self.acks.due(key) && !world.labels.keys().any(explains)
         });
-        let what = |key| format!("never had the last write of {}, and no other node has it now", shown(key));
-        self.violations.report(world, missing.map(|(key, _)| Finding::new("KV-1", dead, what(key))));
+        let finding = missing.map(|(key, write)| {
+            let subject = format!("is removed by force and never had the last write of {}", shown(key));
+            let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
+            Finding::new("KV-1", dead, subject, found, format!("version {} or newer", write.version))
+        });
+        self.violations.report(world, finding);
     }
 
     /// HINT-1: checks that the target of a hint that counts as delivered has had its version.
@@ -256,11 +263,28 @@ impl Checkers {
         self.hit(Probe::HintDelivered, 1);
         let (target, key, version) = hint;
         if !self.has_held(target, &key, version) {
-            let what = format!("a hint for {} counts as delivered, but the replica never had it", shown(&key));
-            self.violations.report(world, [Finding::new("HINT-1", &[keeper, target], what)]);
+            let subject = format!("counts a hint for {} as delivered", shown(&key));
+            let found = format!("a replica that never had version {version}");
+            self.violations
+                .report(world, [Finding::new("HINT-1", &[keeper, target], subject, found, "one that had it")]);
         }
     }
 }
 
+/// Describes a node that does not hold `version` of `key`.
+fn missing_version(
+    invariant: &'static str,
+    world: &World,
+    node: NodeId,
+    subject: String,
+    key: &Key,
+    version: Version,
+) -> Finding {
+    let found = shown_version(world.version_at(node, key));
+    Finding::new(invariant, &[node], subject, found, format!("version {version} or newer"))
+}
+
+/// The log that WAL-4 expects.
+const INTACT_LOG: &str = "an intact log, since no fault has damaged it";
 /// The 100 ms that `--sync interval` promises, and time for a commit that is under way.
 const SYNCED_WITHIN: Time = Time(110_000);

@@ -31,8 +31,8 @@ pub(super) struct Serving {
     is_for_other_run: bool,
     /// The key of a read.
     read: Option<Key>,
-    /// The invariant that any reply would violate, and the reason.
-    objection: Option<(&'static str, String)>,
+    /// The invariant that any reply would violate, with the found and the expected value.
+    objection: Option<(&'static str, String, String)>,
 }
 
 impl Serving {
@@ -54,11 +54,11 @@ impl Serving {
         };
 
         let objection = if is_for_other_run {
-            Some(("KV-1", "found a request for an earlier run, expected one for this run".to_owned()))
+            Some(("KV-1", "a request for an earlier run".to_owned(), "one for this run".to_owned()))
         } else if asked != own && !matches!(request, Request::Fence { .. }) {
-            Some(("RING-6", format!("found epoch {}, expected {}", asked.0, own.0)))
+            Some(("RING-6", format!("epoch {}", asked.0), own.0.to_string()))
         } else if needs_all_data && replica.is_recovering() {
-            Some(("KV-3", "found a replica that has lost data, expected a sound one".to_owned()))
+            Some(("KV-3", "a replica that has lost data".to_owned(), "a sound one".to_owned()))
         } else {
             None
         };
@@ -72,8 +72,8 @@ impl Serving {
 
     /// Checks a request that was not refused. Its reply may still wait for a commit.
     pub fn check_served(self) -> Option<Finding> {
-        let (invariant, what) = self.objection?;
-        Some(Finding::new(invariant, &[self.node], format!("serves '{}': {what}", self.name)))
+        let (invariant, found, expected) = self.objection?;
+        Some(Finding::new(invariant, &[self.node], format!("serves '{}'", self.name), found, expected))
     }
 
     fn check_refusal(&self, world: &World, refusal: &Refusal) -> Option<Finding> {
@@ -91,13 +91,8 @@ impl Serving {
             // These depend on the state of the store. A false one shows only if an operation fails for it.
             Refusal::BelowFloor { .. } | Refusal::ReadOnly | Refusal::Stopped => return None,
         };
-        let what = || {
-            format!(
-                "refuses '{}' of epoch {} at epoch {}: found no cause, expected {reason}",
-                self.name, asked.0, own.0
-            )
-        };
-        (!is_true).then(|| Finding::new("AV-1", &[self.node], what()))
+        let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
+        (!is_true).then(|| Finding::new("AV-1", &[self.node], subject(), "no cause", reason))
     }
 
     fn check_read(&self, world: &World, reply: &Reply) -> Option<Finding> {
@@ -115,8 +110,7 @@ impl Serving {
                 .map(|version| version.map_or_else(|| "no version".to_owned(), |version| version.to_string()))
                 .into(),
         };
-        let what = format!("answers a read of {}: found {found}, expected {expected}", shown(key));
-        Some(Finding::new("KV-3", &[self.node], what))
+        Some(Finding::new("KV-3", &[self.node], format!("answers a read of {}", shown(key)), found, expected))
     }
 }
 
@@ -143,7 +137,7 @@ impl Watcher {
             return None;
         }
         let on_disk = epoch_on_disk(world, node)?;
-        let what = || format!("confirms a topology: found epoch {} on its disk, expected {}", on_disk.0, epoch.0);
-        (on_disk < epoch).then(|| Finding::new("KV-2", &[node], what()))
+        let found = || format!("epoch {} on its disk", on_disk.0);
+        (on_disk < epoch).then(|| Finding::new("KV-2", &[node], "confirms a topology", found(), epoch.0))
     }
 }

@@ -16,11 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Watcher;
 use super::values::replica_at_epoch;
-use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::check::rules::{Finding, shown, shown_version};
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Envelope, RequestId};
 use crate::protocol::message::Request;
 use crate::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
+
+/// The invariant that a request violates, the found value and the expected one.
+type Objection = (&'static str, String, String);
 
 /// The promises and floors so far.
 #[derive(Debug, Default)]
@@ -50,14 +53,14 @@ impl FloorHistory {
 impl Watcher {
     /// Checks a request that leaves its sender.
     pub(super) fn check_request(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Finding> {
-        let (invariant, what) = self
+        let (invariant, found, expected) = self
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
-        Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}': {what}", sent.name())))
+        Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}'", sent.name()), found, expected))
     }
 
-    fn wrong_epoch(&self, world: &World, sender: NodeId, request: &Request) -> Option<(&'static str, String)> {
+    fn wrong_epoch(&self, world: &World, sender: NodeId, request: &Request) -> Option<Objection> {
         let epoch = request.epoch();
         // A leader may act on its commit before it reports it. The report is checked too.
         let own = || Some(world.agent(sender)?.election().committed().record()).filter(|record| record.epoch == epoch);
@@ -66,11 +69,11 @@ impl Watcher {
             (Some(_), _) => true,
             (None, _) => self.moves.precedes_chain(epoch),
         };
-        let what = || format!("found an uncommitted topology of epoch {}, expected a committed one", epoch.0);
-        (!is_committed).then(|| ("RING-7", what()))
+        let found = || format!("an uncommitted topology of epoch {}", epoch.0);
+        (!is_committed).then(|| ("RING-7", found(), "a committed one".to_owned()))
     }
 
-    fn wrong_leader(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<(&'static str, String)> {
+    fn wrong_leader(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Objection> {
         let RequestId::Change { change, .. } = sent.request_id else { return None };
         // A leader that has removed itself may be gone before its last messages leave.
         let term = world.agent(sent.from)?.election().hard_state().term;
@@ -78,14 +81,14 @@ impl Watcher {
             // A deposed leader may still announce a final ring.
             let is_final = self.moves.record(request.epoch()).is_some_and(|record| record.change.is_none());
             let announces = is_final && matches!(request, Request::Fence { .. });
-            let what = || format!("found a change of term {}, expected term {term}", change.term);
-            return (!announces).then(|| ("ELECT-2", what()));
+            return (!announces)
+                .then(|| ("ELECT-2", format!("a change of term {}", change.term), format!("term {term}")));
         }
         let second = self.elections.on_leader(sent.from, term);
-        second.map(|_| ("ELECT-1", format!("found two leaders of term {term}, expected one")))
+        second.map(|_| ("ELECT-1", format!("two leaders of term {term}"), "one".to_owned()))
     }
 
-    fn wrong_content(&mut self, world: &World, to: NodeId, request: &Request) -> Option<(&'static str, String)> {
+    fn wrong_content(&mut self, world: &World, to: NodeId, request: &Request) -> Option<Objection> {
         let epoch = request.epoch();
         match request {
             Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. } => {
@@ -99,13 +102,14 @@ impl Watcher {
             Request::Drop { deleted, .. } => self.never_raised(deleted.iter().map(|(_, floor)| *floor)),
             Request::Discard { ranges, .. } => {
                 let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
-                let what = || format!("found a range that it owns at epoch {}, expected only others", epoch.0);
-                ends.any(|token| self.owns(to, epoch, token) == Some(true)).then(|| ("MOVE-3", what()))
+                let found = || format!("a range that it owns at epoch {}", epoch.0);
+                ends.any(|token| self.owns(to, epoch, token) == Some(true))
+                    .then(|| ("MOVE-3", found(), "only others".to_owned()))
             }
             Request::RaiseFloor { ranges, version, .. } => {
                 let is_first = self.floor_history.raised.entry(*version).or_default().insert(to);
                 let mut unchecked = ranges.iter().filter(|_| is_first);
-                unchecked.find_map(|range| self.early_floor(world, to, epoch, *range, *version)).map(|it| ("KV-7", it))
+                unchecked.find_map(|range| self.early_floor(world, to, epoch, *range, *version))
             }
             // These only read, or refuse more writes, or are checked at the receiver.
             Request::Fence { .. }
@@ -126,14 +130,14 @@ impl Watcher {
         Some(self.moves.write_sets(epoch, token).any(|owners| owners.contains(node)))
     }
 
-    fn not_owned(&self, node: NodeId, epoch: Epoch, key: &Key) -> Option<(&'static str, String)> {
-        let what = || format!("found {} for a node that is no replica at epoch {}, expected one", shown(key), epoch.0);
-        (!self.owns(node, epoch, key.token())?).then(|| ("RING-6", what()))
+    fn not_owned(&self, node: NodeId, epoch: Epoch, key: &Key) -> Option<Objection> {
+        let found = || format!("{} for a node that is no replica at epoch {}", shown(key), epoch.0);
+        (!self.owns(node, epoch, key.token())?).then(|| ("RING-6", found(), "one".to_owned()))
     }
 
-    fn never_raised(&self, mut floors: impl Iterator<Item = Version>) -> Option<(&'static str, String)> {
+    fn never_raised(&self, mut floors: impl Iterator<Item = Version>) -> Option<Objection> {
         let floor = floors.find(|floor| *floor > Version::ZERO && !self.floor_history.raised.contains_key(floor))?;
-        Some(("KV-7", format!("found the floor {floor}, expected one that a repair or a clear has raised")))
+        Some(("KV-7", format!("the floor {floor}"), "one that a repair or a clear has raised".to_owned()))
     }
 
     /// Describes the reason why `node` may not take every key that it lacks at or below `floor` for deleted.
@@ -144,12 +148,12 @@ impl Watcher {
         epoch: Epoch,
         range: TokenRange,
         floor: Version,
-    ) -> Option<String> {
+    ) -> Option<Objection> {
         let owners = self.moves.stable_owners(epoch, range.first)?;
         let promised = self.floor_history.promised.get(&floor);
         let asked = owners.as_slice().iter().filter(|owner| promised.is_some_and(|all| all.contains(owner))).count();
         if asked < owners.len() {
-            return Some(format!("found the promises of {asked} owners for {floor}, expected {}", owners.len()));
+            return Some(("KV-7", format!("the promises of {asked} owners for {floor}"), owners.len().to_string()));
         }
 
         // An owner may have lost data since the leader has compared it.
@@ -171,8 +175,10 @@ impl Watcher {
                     Some(held) => held < version,
                     None => replica.knows_deleted(&key, version).is_none() && is_lasting(),
                 };
-                let found = held.map_or_else(|| "no version".to_owned(), |held| held.to_string());
-                lacks.then(|| format!("found {found} of {} below the floor {floor}, expected {version}", shown(&key)))
+                lacks.then(|| {
+                    let found = format!("{} of {} below the floor {floor}", shown_version(held), shown(&key));
+                    ("KV-7", found, version.to_string())
+                })
             })
         })
     }

@@ -458,7 +458,7 @@ fn detects_non_quorum_read_with_replicas_down() {
 fn detects_log_stop_without_fault() {
     let mut cluster = cluster();
     cluster.world.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
-    assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, but its disk had no fault"]);
+    assert_eq!(cluster.check().violations, ["WAL-6 a: had no disk fault: found a stopped log, expected a working one"]);
 }
 
 #[test]

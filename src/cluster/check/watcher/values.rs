@@ -3,7 +3,7 @@
 //! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
 use crate::cluster::check::Checkers;
-use crate::cluster::check::rules::values::ValueChecker;
+use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, ValueChecker, WRITTEN_ENTRY};
 use crate::cluster::check::rules::{Finding, QuorumClaim, asked, shown};
 use crate::cluster::world::World;
 use crate::node::{ClientAnswer, Replica};
@@ -77,11 +77,10 @@ impl Checkers {
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
         let may_have_lost = |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
         if is_future && is_kept && !world.labels.keys().any(may_have_lost) {
-            let what = format!(
-                "acknowledges {version} of {}, which is hidden by the future-dated {earlier}",
-                shown(&answer.key)
-            );
-            self.violations.report(world, [Finding::new("KV-10", &[node], what)]);
+            let subject = format!("acknowledges a write of {}", shown(&answer.key));
+            let expected = format!("one above the future-dated {earlier}, which hides it");
+            self.violations
+                .report(world, [Finding::new("KV-10", &[node], subject, format!("version {version}"), expected)]);
         }
     }
 
@@ -130,10 +129,8 @@ impl Checkers {
     /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
     pub fn check_entry(&mut self, world: &World, node: NodeId, key: &Key, entry: &Entry) {
         if self.watcher.is_some() && !self.acks.is_written(key, entry, world.latest_clock()) {
-            let key = shown(key);
-            let version = entry.version;
-            let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
-            self.violations.report(world, [Finding::new("KV-4", &[node], what)]);
+            let subject = format!("sends version {} of {}", entry.version, shown(key));
+            self.violations.report(world, [Finding::new("KV-4", &[node], subject, UNWRITTEN_ENTRY, WRITTEN_ENTRY)]);
         }
     }
 
@@ -189,8 +186,8 @@ impl Checkers {
             && !world.is_served
         {
             if !watcher.issued.insert((version, key.clone())) {
-                let what = format!("assigns version {version} of {}: found two writes, expected one", shown(key));
-                violations.report(world, [Finding::new("KV-10", &[node], what)]);
+                let subject = format!("assigns version {version} of {}", shown(key));
+                violations.report(world, [Finding::new("KV-10", &[node], subject, "two writes", "one")]);
             }
             let held = world.version_at(node, key).filter(|held| !is_from_future(*held, world.clients_now_at(node)));
             violations.report(world, values.on_new_version(node, version, held));

@@ -30,13 +30,16 @@ use crate::protocol::envelope::Envelope;
 use crate::ring::topology::TopologyRecord;
 use crate::types::{Epoch, NodeId, Time};
 
+/// The found value and the expected one.
+type Mismatch = (String, String);
+
 /// The election messages so far, as far as later ones depend on them.
 #[derive(Debug, Default)]
 pub(super) struct ElectionHistory {
     /// The last term in which each node has heard a leader, and the time.
     heard_leader: BTreeMap<NodeId, (u64, Time)>,
     /// The reason why the pre-vote that is being answered must be refused.
-    objection: Option<String>,
+    objection: Option<Mismatch>,
     /// The voters that have granted a pre-vote, by term and candidate.
     pre_votes: BTreeMap<(u64, NodeId), BTreeSet<NodeId>>,
     /// The topology that each candidate has named, by term and candidate.
@@ -93,12 +96,12 @@ impl ElectionHistory {
         term: u64,
         prospective: u64,
         newest: TopologyOrder,
-    ) -> Option<String> {
+    ) -> Option<Mismatch> {
         let process = world.process(voter)?;
         let election = process.agent().election();
         let state = election.hard_state();
         if prospective <= state.term {
-            return Some(format!("found term {}, expected one below {prospective}", state.term));
+            return Some((format!("term {}", state.term), format!("one below {prospective}")));
         }
         if let Some(accepted) = state.accepted.as_ref().filter(|accepted| accepted.position() > newest) {
             return Some(behind(newest, accepted.position()));
@@ -109,7 +112,7 @@ impl ElectionHistory {
         let hears = self.heard_leader.get(&voter).is_some_and(|(led, at)| *led == state.term && is_recent(*at));
         // A newer term ends that of the leader.
         (term <= state.term && (hears || election.is_leader()))
-            .then(|| format!("found a live leader of term {}, expected none", state.term))
+            .then(|| (format!("a live leader of term {}", state.term), "none".to_owned()))
     }
 }
 
@@ -124,27 +127,28 @@ impl Watcher {
         let Envelope { from, to, .. } = *sent;
         let election = world.agent(from)?.election();
         let history = &mut self.election_history;
-        let found =
-            |invariant, what: String| Finding::new(invariant, &[from], format!("sends '{}': {what}", sent.name()));
+        let wrong = |invariant: &'static str, (found, expected): Mismatch| {
+            Finding::new(invariant, &[from], format!("sends '{}'", sent.name()), found, expected)
+        };
         if election.has_lost_vote() {
-            return Some(found("ELECT-1", "found a lost vote, expected a voter that knows its promises".to_owned()));
+            return Some(wrong("ELECT-1", ("a lost vote".to_owned(), "a voter that knows its promises".to_owned())));
         }
 
         match message {
             ElectionMessage::PreVoteRequest { .. } => {
                 history.forget_leader(from);
                 let is_voter = voter_sets(election).any(|voters| voters.contains(&from));
-                (!is_voter).then(|| found("ELECT-3", "found a non-voter, expected a voter".to_owned()))
+                (!is_voter).then(|| wrong("ELECT-3", ("a non-voter".to_owned(), "a voter".to_owned())))
             }
             ElectionMessage::PreVoteAnswer { prospective, granted: true, .. } => {
                 history.pre_votes.entry((*prospective, to)).or_default().insert(from);
-                history.objection.take().map(|what| found("ELECT-3", what))
+                history.objection.take().map(|mismatch| wrong("ELECT-3", mismatch))
             }
             ElectionMessage::VoteRequest { term, newest } => {
                 history.candidates.insert((*term, from), *newest);
                 // `check_campaign` counts the pre-votes, but sees only the campaigns that a message starts.
                 if *term > self.elections.first_term + 1 && !history.pre_votes.contains_key(&(*term, from)) {
-                    return Some(found("ELECT-3", "found no pre-vote, expected a majority".to_owned()));
+                    return Some(wrong("ELECT-3", ("no pre-vote".to_owned(), "a majority".to_owned())));
                 }
                 self.elections.on_acceptance(from, (newest.term, newest.epoch), promises_on_disk(world, from)?)
             }
@@ -153,20 +157,22 @@ impl Watcher {
                 let (accepted_in, epoch) = promises_on_disk(world, from)?.accepted?;
                 let accepted = TopologyOrder { term: accepted_in, epoch };
                 // The winner's first proposal may arrive while the vote is being synced.
-                (accepted_in < *term && accepted > named).then(|| found("ELECT-1", behind(named, accepted)))
+                (accepted_in < *term && accepted > named).then(|| wrong("ELECT-1", behind(named, accepted)))
             }
             ElectionMessage::Progress { newest, .. } => {
                 history.acceptances.entry(*newest).or_default().insert(from);
                 None
             }
             ElectionMessage::Propose { term, topology, former } => {
-                self.wrong_proposal(from, *term, topology.record(), former).map(|what| found("ELECT-1", what))
+                self.wrong_proposal(from, *term, topology.record(), former).map(|mismatch| wrong("ELECT-1", mismatch))
             }
             ElectionMessage::Heartbeat { term, committed: Some(epoch) } => {
                 let record = election.committed().record();
                 if record.epoch != *epoch {
-                    let what = format!("found epoch {} announced, expected {}", epoch.0, record.epoch.0);
-                    return Some(found("ELECT-1", what));
+                    return Some(wrong(
+                        "ELECT-1",
+                        (format!("epoch {} announced", epoch.0), record.epoch.0.to_string()),
+                    ));
                 }
                 self.check_commit(world, from, *term, record)
             }
@@ -182,14 +188,14 @@ impl Watcher {
         term: u64,
         record: &TopologyRecord,
         former: &[NodeId],
-    ) -> Option<String> {
+    ) -> Option<Mismatch> {
         if !self.elections.is_accountable(leader, term) {
             return None;
         }
         let history = &mut self.election_history;
         let epoch = record.epoch;
         if history.proposals.entry(TopologyOrder { term, epoch }).or_insert_with(|| record.clone()) != record {
-            return Some(format!("found two topologies of epoch {} in term {term}, expected one", epoch.0));
+            return Some((format!("two topologies of epoch {} in term {term}", epoch.0), "one".to_owned()));
         }
 
         // Raft's Leader Completeness: a leader has all that was committed in earlier terms.
@@ -197,13 +203,11 @@ impl Watcher {
             && (epoch < committed || (epoch == committed && self.moves.record(epoch) != Some(record)))
         {
             let (epoch, committed) = (epoch.0, committed.0);
-            return Some(format!(
-                "found a topology of epoch {epoch}, expected the committed {committed} or a later one"
-            ));
+            return Some((format!("a topology of epoch {epoch}"), format!("the committed {committed} or a later one")));
         }
 
         let old = self.former_voters(record)?;
-        (former != old).then(|| format!("found {} former voters, expected {}", former.len(), old.len()))
+        (former != old).then(|| (format!("{} former voters", former.len()), old.len().to_string()))
     }
 
     /// Returns the voters that `record` replaces, unless they stay or it is committed already.
@@ -233,8 +237,8 @@ impl Watcher {
         let has_accepted =
             |voter| if voter == leader { has_own } else { reported.is_some_and(|voters| voters.contains(&voter)) };
         let mut sets = [Some(&record.voters[..]), self.former_voters(record)].into_iter().flatten();
-        let what = sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
-        Some(Finding::new("ELECT-1", &[leader], format!("commits epoch {} in term {term}: {what}", epoch.0)))
+        let (found, expected) = sets.find_map(|voters| minority(voters, "acceptances", has_accepted))?;
+        Some(Finding::new("ELECT-1", &[leader], format!("commits epoch {} in term {term}", epoch.0), found, expected))
     }
 
     /// Checks a node that a pre-vote has made a candidate.
@@ -247,8 +251,8 @@ impl Watcher {
 
         let granted = self.election_history.pre_votes.get(&(term, candidate));
         let has_granted = |voter| voter == candidate || granted.is_some_and(|voters| voters.contains(&voter));
-        let what = voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
-        Some(Finding::new("ELECT-3", &[candidate], format!("campaigns in term {term}: {what}")))
+        let (found, expected) = voter_sets(election).find_map(|voters| minority(voters, "pre-votes", has_granted))?;
+        Some(Finding::new("ELECT-3", &[candidate], format!("campaigns in term {term}"), found, expected))
     }
 }
 
@@ -263,12 +267,12 @@ pub(super) fn voter_sets(election: &Election) -> impl Iterator<Item = &[NodeId]>
 }
 
 /// Describes the lack, unless a majority of `voters` agrees.
-fn minority(voters: &[NodeId], things: &str, agrees: impl Fn(NodeId) -> bool) -> Option<String> {
+fn minority(voters: &[NodeId], things: &str, agrees: impl Fn(NodeId) -> bool) -> Option<Mismatch> {
     let (found, all) = (voters.iter().filter(|voter| agrees(**voter)).count(), voters.len());
-    (found * 2 <= all).then(|| format!("found {found} of {all} {things}, expected {}", all / 2 + 1))
+    (found * 2 <= all).then(|| (format!("{found} of {all} {things}"), (all / 2 + 1).to_string()))
 }
 
-fn behind(named: TopologyOrder, accepted: TopologyOrder) -> String {
+fn behind(named: TopologyOrder, accepted: TopologyOrder) -> Mismatch {
     let [named, accepted] = [named, accepted].map(|it| format!("epoch {} of term {}", it.epoch.0, it.term));
-    format!("found a candidate with {named}, expected {accepted} or newer")
+    (format!("a candidate with {named}"), format!("{accepted} or newer"))
 }

@@ -36,7 +36,7 @@ fn claim(key: &Key) -> QuorumClaim<'_> {
 #[test]
 fn change_must_follow_stage_order() {
     let (old, new): (&[u32], &[u32]) = (&[1, 2], &[1, 2, 3]);
-    let step = |from, to| wrong_step(&record(1, old, from), &record(2, old, to)).map(|(invariant, _)| invariant);
+    let step = |from, to| wrong_step(&record(1, old, from), &record(2, old, to)).map(|it| it.invariant);
     let at = |stage| Some((stage, new));
     assert_eq!(step(None, at(Stage::Fencing)), None);
     assert_eq!(step(None, at(Stage::Copying)), Some("MOVE-4"), "a stage is left out");
@@ -46,12 +46,22 @@ fn change_must_follow_stage_order() {
     assert_eq!(step(at(Stage::Copying), None), None, "called off in time");
     assert_eq!(step(at(Stage::ReadBoth), None), Some("MOVE-4"), "called off too late");
     assert_eq!(step(at(Stage::Fencing), Some((Stage::Copying, &[2]))), Some("MOVE-5"), "another change");
-    let over = |from: Stage, ring: &[u32]| wrong_step(&record(1, old, at(from)), &record(2, ring, None)).map(|it| it.0);
+    let over = |from: Stage, ring: &[u32]| {
+        wrong_step(&record(1, old, at(from)), &record(2, ring, None)).map(|it| it.invariant)
+    };
     assert_eq!(over(Stage::Retiring, new), None);
     assert_eq!(over(Stage::Retiring, &[1, 3]), Some("MOVE-4"), "neither ring");
     assert_eq!(over(Stage::ReadBoth, new), Some("MOVE-4"), "too early");
-    assert_eq!(wrong_step(&record(1, old, None), &record(2, new, None)).map(|it| it.0), Some("MOVE-4"), "no stages");
-    assert_eq!(wrong_step(&record(1, old, None), &record(3, old, None)).map(|it| it.0), Some("ELECT-1"), "a gap");
+    assert_eq!(
+        wrong_step(&record(1, old, None), &record(2, new, None)).map(|it| it.invariant),
+        Some("MOVE-4"),
+        "no stages"
+    );
+    assert_eq!(
+        wrong_step(&record(1, old, None), &record(3, old, None)).map(|it| it.invariant),
+        Some("ELECT-1"),
+        "a gap"
+    );
     assert_eq!(wrong_step(&record(1, &[], None), &record(2, &[1], None)), None, "the first node");
 }
 
