@@ -35,6 +35,8 @@ pub struct InlineDriver {
     nodes: ArcSwap<NodeTable>,
     clock: ProcessClock,
     missed: AtomicU64,
+    /// The most threads that a ring change uses. With one, its disk operations have the same order in every run.
+    pub(super) max_threads: usize,
 }
 
 impl InlineDriver {
@@ -45,6 +47,7 @@ impl InlineDriver {
             nodes: ArcSwap::from_pointee(NodeTable::default()),
             clock: ProcessClock::new(),
             missed: AtomicU64::new(0),
+            max_threads: usize::MAX,
         }
     }
 

@@ -105,7 +105,8 @@ impl InlineDriver {
 
         let now = self.clock.now();
         let deliver = |(to, id, request)| (to, id, round.stage(to, now, &request));
-        let threads = thread::available_parallelism().map_or(1, NonZero::get).min(requests.len());
+        let processors = thread::available_parallelism().map_or(1, NonZero::get);
+        let threads = processors.min(self.max_threads).min(requests.len());
         if threads < 2 {
             return requests.into_iter().map(deliver).collect();
         }
