@@ -84,6 +84,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
     if found.topologies.is_empty() {
         found.expect_empty_store(&inner)?;
     }
+    found.open_joiner(&mut inner, &newest)?;
     found.replace_missing(&mut inner, &newest)?;
 
     // The logs are about to grow. With the note of the last close still there, a crash would make them look foreign.
@@ -319,6 +320,18 @@ impl StoreRecovery {
             return Err(StorageError::missing_log(label));
         }
         directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
+    }
+
+    /// Opens the server that joins in `newest`, if it was taken for an orphan. A crash may come after another log has
+    /// recorded the join, and before its own has.
+    fn open_joiner(&mut self, inner: &mut StoreInner, newest: &Topology) -> Result<(), StorageError> {
+        for joiner in newest.nodes().iter().filter(|node| !newest.record().members.contains(node)) {
+            if let Some(index) = self.orphans.iter().position(|orphan| **orphan == *joiner.label) {
+                self.orphans.remove(index);
+                self.open(inner, &joiner.label)?;
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the log of a server that `newest` names is gone. With `recover_prefix`, such a server gets an empty log

@@ -38,6 +38,7 @@ impl Expected {
         self.servers[1] = self.servers[0].iter().filter(|held| *held != label).cloned().collect();
         if comes {
             self.servers[1].push(label.to_owned());
+            self.servers[1].sort();
         }
         let done = if comes { store.add_server(label) } else { store.remove_server(label) };
         if done.is_ok() {
@@ -240,6 +241,29 @@ fn reopen_resolves_join_stuck_on_full_disk() {
         }
     }
     assert!(joined && kept > 0, "{kept}");
+}
+
+/// The log of `a` is read first. For a moment only the log of `b` knows that `a` is joining.
+#[test]
+fn interrupted_join_opens_in_any_name_order() {
+    for step in 0.. {
+        let memory = MemoryDisk::new();
+        let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
+        let mut inner = StoreInner::new(options(SyncPolicy::Always), Arc::clone(&faulty) as Arc<dyn Disk>, None);
+        // With more threads, either log may be written first.
+        inner.driver.max_threads = 1;
+        let store = KeyValueStore::start(inner);
+        let mut expected = Expected::default();
+        assert!(expected.change(&store, "b", true) && expected.write(&store, "key", Some("x")));
+        faulty.crash_at(faulty.steps() + step, CrashEffect::Nothing);
+        let has_joined = expected.change(&store, "a", true);
+
+        let when = format!("crash at step {step}");
+        expected.check(&reopen(Arc::new(memory.after_kill()), SyncPolicy::Always).expect(&when), &when);
+        if has_joined {
+            break;
+        }
+    }
 }
 
 #[test]
