@@ -3,7 +3,8 @@
 //! The logs alone say what a directory holds. Each server's log has the last topology that the server adopted. The newest
 //! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's
 //! directory that this topology does not name is left over from a removal or from an unpublished join, and is moved
-//! aside. Then each server hands over what it no longer owns, and gets back what it has lost.
+//! aside. Then each server hands over what it no longer owns, and gets back what it has lost. After a crash the replicas
+//! are also made equal, because a write may have reached only some of them.
 
 use std::path::Path;
 
@@ -11,7 +12,7 @@ use super::inner::StoreInner;
 use super::settings::StoreSettings;
 use crate::api::Error;
 use crate::node::Replica;
-use crate::protocol::ring_change::Change;
+use crate::protocol::ring_change::{Change, RingChange};
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache};
@@ -24,7 +25,7 @@ use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::store::RecoveredState;
 use crate::types::clock::boot_id;
 use crate::types::sync::Arc;
-use crate::types::{Epoch, NodeId, RunId, Version};
+use crate::types::{Epoch, NodeId, RunId, Time, Version};
 
 /// The size limit of a segment in memory: 4 MiB. Small segments are merged sooner, and so take less memory.
 const MEMORY_SEGMENT_BYTES: u32 = 4 << 20;
@@ -104,7 +105,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         inner.remove_directory(label);
     }
 
-    let note = match inner.finish_recovery(&newest) {
+    let note = match inner.finish_recovery(&newest, found.closed.is_known()) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         finished => finished?,
     };
@@ -182,7 +183,7 @@ impl StoreInner {
 
     /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers were
     /// restored.
-    fn finish_recovery(&self, topology: &Arc<Topology>) -> Result<Option<String>, Error> {
+    fn finish_recovery(&self, topology: &Arc<Topology>, was_closed: bool) -> Result<Option<String>, Error> {
         // Each server must learn whether it may have lost data, even if another finds the disk full.
         let mut logged: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
@@ -204,6 +205,15 @@ impl StoreInner {
                 restored.push(label);
             }
         }
+
+        // An interrupted write must be on all of its replicas or on none. Otherwise a read could miss it, and a later
+        // repair or ring change would bring it back.
+        if !was_closed && !settled.record().members.is_empty() {
+            // No floor is raised, so equal replicas write nothing. Garbage is left to the background thread.
+            let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
+            self.complete(&settled, repair, &mut |_, _| ())?;
+        }
+
         if restored.is_empty() {
             return Ok(None);
         }

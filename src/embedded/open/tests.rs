@@ -361,6 +361,20 @@ fn interrupted_merge_is_repeated() {
     }
 }
 
+/// A write on only one server would be counted, and would come and go with the servers that a read asks.
+#[test]
+fn reopen_completes_interrupted_write() {
+    let memory = MemoryDisk::new();
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
+    let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Never);
+    ["a", "b", "c"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    faulty.crash_at(faulty.steps() + 1, CrashEffect::Nothing);
+    assert!(store.set("key", "x").unwrap_err().is_indeterminate());
+
+    let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Never).unwrap();
+    assert_eq!(holders(&store, "key"), ["a", "b", "c"]);
+}
+
 /// A killed process, synced writes and a clean shutdown need no merge.
 #[test]
 fn merge_only_after_possible_data_loss() {

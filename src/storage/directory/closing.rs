@@ -38,6 +38,11 @@ impl LogState {
 pub struct ClosedLogs(BTreeMap<String, LogState>);
 
 impl ClosedLogs {
+    /// Returns `true` if the directory was closed cleanly, with all logs working and synced.
+    pub fn is_known(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     /// Fails with E105 if the log of `label` has records that it lacked at the close.
     ///
     /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
