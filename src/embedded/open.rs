@@ -105,7 +105,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         inner.remove_directory(label);
     }
 
-    let note = match inner.finish_recovery(&newest, found.closed.is_known()) {
+    let note = match inner.finish_recovery(&newest, found.cleared_before, found.closed.is_known()) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         finished => finished?,
     };
@@ -183,7 +183,12 @@ impl StoreInner {
 
     /// Brings every server to `topology`, and finishes what the last process left undone. Returns a note if servers were
     /// restored.
-    fn finish_recovery(&self, topology: &Arc<Topology>, was_closed: bool) -> Result<Option<String>, Error> {
+    fn finish_recovery(
+        &self,
+        topology: &Arc<Topology>,
+        cleared_before: Option<Version>,
+        was_closed: bool,
+    ) -> Result<Option<String>, Error> {
         // Each server must learn whether it may have lost data, even if another finds the disk full.
         let mut logged: Result<(), StorageError> = Ok(());
         for replica in self.driver.nodes().iter() {
@@ -192,7 +197,7 @@ impl StoreInner {
         logged?;
 
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
-        let settled = self.settled_topology()?;
+        let settled = self.finish_clear(&self.settled_topology()?, cleared_before)?;
         for node in self.servers_where(Replica::has_foreign_data) {
             self.change(&settled, Change::HandOff(node), &mut |_, _| ())?;
         }
@@ -227,6 +232,17 @@ impl StoreInner {
         Ok(Some(format!("note: {}: {what}", restored.join(", "))))
     }
 
+    /// Finishes a clear that a log has recorded, if no topology has. That server has already dropped its keys, so the
+    /// clear cannot be undone. Returns the topology in force afterwards.
+    fn finish_clear(&self, topology: &Arc<Topology>, logged: Option<Version>) -> Result<Arc<Topology>, Error> {
+        if let Some(version) = logged
+            && version > topology.record().cleared_before
+        {
+            self.change(topology, Change::Clear(version), &mut |_, _| ())?;
+        }
+        Ok(self.topology())
+    }
+
     /// Stops all logs, because their common disk had no room for `file`. Reads need nothing more. Returns the note.
     fn stop_writes(&self, file: &str) -> String {
         for replica in self.driver.nodes().iter() {
@@ -248,6 +264,8 @@ struct StoreRecovery {
     /// The synced end that each log is known to have reached.
     marks: Witness,
     closed: ClosedLogs,
+    /// The newest clear in any log.
+    cleared_before: Option<Version>,
     opened: Vec<(String, Replica)>,
     /// Directories of servers that no topology met before them names. Unless a later one does, they never joined.
     orphans: Vec<String>,
@@ -281,6 +299,7 @@ impl StoreRecovery {
         let clock = Version { time: recovered.clock, ..Version::ZERO };
         inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
 
+        self.cleared_before = self.cleared_before.max(recovered.cleared_before);
         self.topologies.push(replica.topology());
         self.opened.push((label.to_owned(), replica));
         Ok(())

@@ -266,6 +266,28 @@ fn interrupted_join_opens_in_any_name_order() {
     }
 }
 
+/// A log records the clear, then its topology. With one record in each segment, a crash can come between them.
+#[test]
+fn clear_data_is_crash_atomic() {
+    let settings = || StoreSettings { copies: 1, segment_bytes: 100, ..options(SyncPolicy::Always) };
+    for step in 0.. {
+        let memory = MemoryDisk::new();
+        let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
+        let store = store_with(Arc::clone(&faulty) as Arc<dyn Disk>, settings());
+        ["a", "b"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+        store.set_many((0..8).map(|key| (format!("key{key}"), "x"))).unwrap();
+        faulty.crash_at(faulty.steps() + step, CrashEffect::Nothing);
+        let is_cleared = store.clear_data().is_ok();
+        drop(store);
+
+        let keys = reopen_with(Arc::new(memory.after_kill()), settings()).unwrap().len();
+        assert!(keys == 0 || (keys == 8 && !is_cleared), "crash at step {step}: {keys} keys");
+        if is_cleared {
+            break;
+        }
+    }
+}
+
 #[test]
 fn reopen_hands_off_foreign_keys() {
     let memory = MemoryDisk::new();

@@ -11,6 +11,8 @@ pub struct RecoveredState {
     pub topology: Option<Vec<u8>>,
     /// The newest version in the log.
     pub newest: Option<Version>,
+    /// The version up to which all ranges were cleared. After a crash it may be ahead of the topology.
+    pub cleared_before: Option<Version>,
     /// The time of the newest clock record.
     pub clock: Time,
     /// `true` if the node has lost data that it has not merged back yet.
@@ -56,6 +58,9 @@ impl Store {
                     // Only a topology raises the epoch. The discards before it carry the new epoch already.
                     epoch = record.epoch;
                     state.topology = Some(encoded);
+                }
+                RecordBody::Discard { ranges, upto } if ranges == [TokenRange::ALL] && upto < Version::MAX => {
+                    state.cleared_before = Some(upto);
                 }
                 RecordBody::Ballot { encoded } => state.ballot = Some(encoded),
                 _ => {}
