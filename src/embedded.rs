@@ -4,7 +4,7 @@
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
 //! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
-//! every step; `inline/tests.rs` covers the driver.
+//! every step; `tests.rs` plays random programs against a model; `inline/tests.rs` covers the driver.
 
 #[cfg(feature = "cli")]
 mod backend;
@@ -290,3 +290,6 @@ impl fmt::Debug for KeyValueStore {
 fn micros(ttl: Duration) -> Time {
     Time(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX))
 }
+
+#[cfg(test)]
+mod tests;

@@ -27,11 +27,16 @@ pub struct StoreHandle {
 
 impl StoreHandle {
     pub fn start(inner: StoreInner) -> StoreHandle {
-        let mut handle = StoreHandle { inner: Arc::new(inner), stopped: Arc::default(), threads: Vec::new() };
+        let mut handle = StoreHandle::without_threads(inner);
         let mut schedule = GcSchedule::default();
         handle.spawn(maintain_logs);
         handle.spawn(move |inner| schedule.step(inner));
         handle
+    }
+
+    /// Returns a store that does no background work.
+    pub fn without_threads(inner: StoreInner) -> StoreHandle {
+        StoreHandle { inner: Arc::new(inner), stopped: Arc::default(), threads: Vec::new() }
     }
 
     /// Starts a thread that calls `step` every [`INTERVAL`].

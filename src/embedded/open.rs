@@ -63,7 +63,7 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
 }
 
 /// Fills an empty store from the servers' directories `labels`, and ends the ring change that was under way.
-fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
+pub fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     let mut found = StoreRecovery::default();
     if let Some(directory) = &inner.directory {
         found.marks = Witness::from_text(&directory.read_note(Note::Marks)?);

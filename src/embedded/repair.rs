@@ -12,7 +12,7 @@ use crate::types::sync::Arc;
 use crate::types::{Epoch, Time};
 
 /// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.
-type WriteMark = (Epoch, u64);
+pub type WriteMark = (Epoch, u64);
 
 impl StoreInner {
     /// Makes the servers whose logs work equal. Fails if there is no server (E135).
@@ -36,7 +36,7 @@ impl StoreInner {
 
     /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
     /// no write has missed one since. Returns the mark for the next call.
-    fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
+    pub fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
         // In this order: the writes before `quiet` have ended, so the mark counts those of them that missed a server.
         let quiet = self.quiet_time();
         let mark = self.write_mark();
