@@ -22,7 +22,7 @@ import tree_sitter_rust
 from tree_sitter import Language, Node, Parser
 
 # The share of each module's possible mutants that is chosen. Small modules need more for their score to mean something.
-SHARES = {"node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
+SHARES = {"embedded": 0.07, "node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
 DRAWN, DRAWN_MODULES = 200, ("node", "protocol")
 # Tests and their models, simulated disks, code for other systems, prefetching, and the bytes of frames.
 SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line|protocol/wire)\b")
