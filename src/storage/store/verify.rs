@@ -156,19 +156,28 @@ impl StoreCheck<'_> {
         for (key, logged) in &self.log.entries {
             let name = key.bytes().escape_ascii();
             match table.get(key) {
-                None => report(format!("WAL-3 the table lacks {name} at {}, which the log has", logged.version)),
+                None => report(format!(
+                    "WAL-3 {name} in the table: found no version, expected {} as in the log",
+                    logged.version
+                )),
                 // The log knows nothing of the cache, so the index is left out of the comparison.
                 Some(&slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
                 Some(slot) => {
                     let how =
                         if slot.version == logged.version { "another location or expiry" } else { "another version" };
-                    report(format!("WAL-3 the table has {name} at {}, but the log has {how}", slot.version));
+                    report(format!(
+                        "WAL-3 {name} in the table: found {how}, expected {} as in the log",
+                        logged.version
+                    ));
                 }
             }
         }
 
         for key in table.keys().filter(|key| !self.log.entries.contains_key(key)) {
-            report(format!("WAL-3 the table has {}, which the log lacks", key.bytes().escape_ascii()));
+            report(format!(
+                "WAL-3 {} in the table: found an entry, expected none as in the log",
+                key.bytes().escape_ascii()
+            ));
         }
     }
 
@@ -179,7 +188,10 @@ impl StoreCheck<'_> {
             let bound = floor.max(highest(&self.log.promises, token));
             for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
                 if held != logged {
-                    report(format!("WAL-3 the {what} at token {} is {held}, but the log says {logged}", token.0));
+                    report(format!(
+                        "WAL-3 the {what} at token {}: found {held}, expected {logged} as in the log",
+                        token.0
+                    ));
                 }
             }
         }
@@ -211,7 +223,7 @@ impl StoreCheck<'_> {
             let shard = &self.shards[index];
             let held = (shard.databases, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
             if held != (databases, tombstones, digest, Vec::from_iter(usage)) {
-                report(format!("WAL-3 the key, tombstone or byte counts of shard {index} do not match the log"));
+                report(format!("WAL-3 shard {index}: found other counts of keys or bytes, expected those of the log"));
             }
         }
     }
@@ -219,7 +231,7 @@ impl StoreCheck<'_> {
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(String)) {
         if (self.store.epoch(), &control.latest) != (self.log.epoch, &self.log.latest) {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
-            report(format!("WAL-3 {what} do not all match the log"));
+            report(format!("WAL-3 {what}: found a difference, expected those of the log"));
         }
 
         let mut recounted = ControlRecords::default();
@@ -231,7 +243,7 @@ impl StoreCheck<'_> {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
-            report("WAL-3 the size of the control records does not match the log".to_owned());
+            report("WAL-3 the control records: found another size, expected that in the log".to_owned());
         }
 
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
@@ -241,7 +253,7 @@ impl StoreCheck<'_> {
             let held = control.hidden_bytes(&info, &entries);
             let logged = of_segment(&self.log.hidden, &info);
             if held != logged {
-                report(format!("WAL-3 segment {segment} hides {held} bytes of versions, but the log says {logged}"));
+                report(format!("WAL-3 segment {segment}: found {held} bytes of hidden versions, expected {logged}"));
             }
         }
     }
@@ -256,7 +268,7 @@ impl StoreCheck<'_> {
             {
                 let name = key.bytes().escape_ascii();
                 let version = new.version;
-                report(format!("WAL-3 the log has {name} at {version} twice, and the later one loses the tie"));
+                report(format!("WAL-3 {name} at {version}: found a later record that loses the tie, expected none"));
             }
         }
         Ok(())
@@ -266,12 +278,12 @@ impl StoreCheck<'_> {
         let CacheStats { hits, misses, entries } = self.store.cache.stats();
         let capacity = self.store.cache.capacity();
         if entries > capacity {
-            report(format!("CACHE-1 the cache holds {entries} values, but its capacity is {capacity}"));
+            report(format!("CACHE-1 the cache: found {entries} values, expected at most {capacity}"));
         }
 
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
-            report(format!("STAT-1 {reads} reads, but {hits} hits and {misses} misses"));
+            report(format!("STAT-1 the cache: found {hits} hits and {misses} misses, expected {reads} in all"));
         }
 
         let mut reached = 0;
@@ -283,12 +295,15 @@ impl StoreCheck<'_> {
                 _ => None,
             };
             if logged != Some(cached) {
-                report(format!("CACHE-1 the cached value of {} differs from the log", key.bytes().escape_ascii()));
+                report(format!(
+                    "CACHE-1 {} in the cache: found another value, expected that in the log",
+                    key.bytes().escape_ascii()
+                ));
             }
         }
         if reached != entries {
             report(format!(
-                "CACHE-1 the cache has {} values that the table does not refer to",
+                "CACHE-1 the cache: found {} values that the table does not refer to, expected none",
                 entries.abs_diff(reached)
             ));
         }

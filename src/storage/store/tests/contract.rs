@@ -379,20 +379,20 @@ fn failed_log_refuses_writes() {
 fn verify_reports_each_inconsistency() {
     type Damage = fn(&Store);
     let damages: [(&str, Damage); 10] = [
-        ("the table lacks", |store| {
+        ("in the table: found no version", |store| {
             store.table.lock(key(1).token()).remove(&key(1));
         }),
-        ("which the log lacks", |store| {
+        ("in the table: found an entry", |store| {
             let slot = store.table.lock(key(1).token()).get(&key(1)).unwrap();
             store.table.lock(key(77).token()).insert(&key(77), slot);
         }),
-        ("the table has", |store| {
+        ("found another location or expiry", |store| {
             let mut shard = store.table.lock(key(1).token());
             let slot = shard.get(&key(1)).unwrap();
             shard.insert(&key(1), Slot { expires: Some(Time(1)), ..slot });
         }),
         ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))),
-        ("the cached value of", |store| {
+        ("in the cache: found another value", |store| {
             let slot = store.table.lock(key(1).token()).get(&key(1)).unwrap();
             store.cache.replace(&key(1), slot.version, slot.cached, slot.version, value(2, 2));
         }),
@@ -402,9 +402,9 @@ fn verify_reports_each_inconsistency() {
         ("that the table does not refer to", |store| {
             store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
         }),
-        ("reads, but", |store| store.cache.count_miss(&key(1))),
+        ("misses, expected", |store| store.cache.count_miss(&key(1))),
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
-        ("the size of the control records", |store| {
+        ("the control records", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
             store.control().add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),
