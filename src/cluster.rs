@@ -125,6 +125,9 @@ pub struct ClusterConfig {
     pub rare_branches: bool,
     /// True if coordinators [ask all replicas, once](crate::node::Node::set_asks_all_once).
     pub asks_all_once: bool,
+    /// True if the fate of a message, and the duration of a commit, depend only on the seed, the time and the thing itself.
+    /// Leaving out one request then changes little else, so that a race survives shrinking.
+    pub draws_per_message: bool,
 }
 
 impl Default for ClusterConfig {
@@ -149,6 +152,7 @@ impl Default for ClusterConfig {
             limits: Limits::DEFAULT,
             rare_branches: false,
             asks_all_once: false,
+            draws_per_message: false,
         }
     }
 }

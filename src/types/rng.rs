@@ -25,6 +25,12 @@ impl RngStreams {
         Rng::from_seed(self.number(purpose))
     }
 
+    /// Returns a new generator for one event, which `facts` tell apart from other events of its `kind`.
+    pub fn for_event(&self, kind: &str, facts: &[u64]) -> Rng {
+        let mix = |hash, fact: &u64| xxh3_64_with_seed(&fact.to_le_bytes(), hash);
+        Rng::from_seed(facts.iter().fold(self.number(kind), mix))
+    }
+
     /// Returns a fixed number for `purpose`, such as an identity.
     pub fn number(&self, purpose: &str) -> u64 {
         xxh3_64_with_seed(purpose.as_bytes(), self.seed)

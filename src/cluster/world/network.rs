@@ -91,6 +91,14 @@ impl Network {
         }
     }
 
+    /// Replaces all streams, so that the next message depends on `source` alone.
+    pub fn reseed(&mut self, mut source: Rng) {
+        let faults = [&mut self.drop.rng, &mut self.duplicate.rng, &mut self.corrupt.rng];
+        for rng in [&mut self.data_rng, &mut self.control_rng].into_iter().chain(faults) {
+            *rng = Rng::from_seed(source.next_u64());
+        }
+    }
+
     /// Counts a message, and draws its fate.
     pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> MessageFate {
         self.counts.sent += 1;

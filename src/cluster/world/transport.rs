@@ -80,6 +80,9 @@ impl World {
         let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
+        if self.config.draws_per_message {
+            self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
+        }
         // The delays of `set_delays` replace those of the disks.
         let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
         let ends = self.now.plus(delay);
@@ -136,6 +139,12 @@ impl World {
         if !envelope.travels() {
             self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
+        }
+
+        if self.config.draws_per_message {
+            let [subject, version] = identity(&envelope);
+            let facts = [self.now.0, from.0.into(), to.0.into(), subject, version];
+            self.network.reseed(self.streams.for_event(envelope.name(), &facts));
         }
 
         let mut is_damaged = false;
@@ -206,4 +215,18 @@ impl World {
         self.network.arrived(false);
         sink.observe(self, Observation::Lost { envelope, number, cause });
     }
+}
+
+/// Tells a message from others that take its link in the same microsecond. The number of its operation would not do: that
+/// changes if an earlier operation is left out.
+fn identity(envelope: &Envelope) -> [u64; 2] {
+    let subject = match (&envelope.body, envelope.request_id) {
+        (_, RequestId::Change { id, .. }) => id,
+        (Body::Request(Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. }), _) => {
+            key.token().0
+        }
+        (Body::Answer(Ok(reply)), _) => reply.token().map_or(0, |token| token.0),
+        _ => 0,
+    };
+    [subject, envelope.body.version().map_or(0, |version| version.counter.into())]
 }
