@@ -76,7 +76,12 @@ impl Cluster {
 
     /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
     pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
-        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
+        self.start_remove_nodes(&[label.to_owned()], force)
+    }
+
+    /// Like [`Cluster::remove_nodes`], but returns as soon as the leader has begun the change.
+    pub fn start_remove_nodes(&mut self, labels: &[String], force: bool) -> Result<(), Error> {
+        AdminJob::launch(self, AdminCommand::RemoveNodes { labels: labels.to_vec(), force })
     }
 
     /// Like [`Cluster::clear_data`], but returns as soon as the leader has begun the change.

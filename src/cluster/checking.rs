@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 use super::admin::settle::is_settled;
-use super::check::convergence::unfinished_work;
+use super::check::convergence::{unfinished_tasks, unfinished_work};
 use super::check::probes::Probe;
 use super::check::state::StateCheck;
 use super::observers::Observers;
@@ -29,6 +29,11 @@ impl Cluster {
     /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
     pub fn unfinished_work(&self, absent: &[String]) -> Option<String> {
         unfinished_work(&self.world, !self.changes.is_idle(), absent)
+    }
+
+    /// Like [`Cluster::unfinished_work`] for all nodes, but the replicas may differ.
+    pub(crate) fn unfinished_tasks(&self) -> Option<String> {
+        unfinished_tasks(&self.world, !self.changes.is_idle(), &[])
     }
 
     /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.

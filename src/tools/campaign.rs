@@ -23,6 +23,7 @@ mod draw;
 mod gate;
 mod report;
 mod runner;
+mod variations;
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};

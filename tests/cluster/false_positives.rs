@@ -19,7 +19,7 @@ fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> Seed
     let mut config = ClusterConfig { nodes, vnodes: 4, ..config };
     // The healing waits for a repair.
     config.agents.repair_every = Time(3_000_000);
-    let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false });
+    let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false, only: None });
     assert_eq!(outcome.violation, None);
     outcome
 }
@@ -148,7 +148,7 @@ fn backup_may_hold_a_deleted_value() {
 fn destroyed_write_is_not_copied() {
     let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Time::SECOND)];
     steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Time::SECOND)]);
-    steps.extend([Nemesis(NemesisOp::Leave { node: node(1), force: false }), Advance(Time::SECOND)]);
+    steps.extend([Nemesis(NemesisOp::Leave { nodes: vec![node(1)], force: false }), Advance(Time::SECOND)]);
     steps.extend([damage(2, DiskCorruption::Wiped), Nemesis(Restart(node(2)))]);
     play_clean(1, recovering(), steps);
 }

@@ -9,9 +9,14 @@ use crate::types::{Entry, Key, NodeId, TokenRange, Version};
 
 /// Describes the first thing that background work has yet to do without the `absent` nodes.
 pub fn unfinished_work(world: &World, is_changing: bool, absent: &[String]) -> Option<String> {
-    let members = world.topology.record().members.iter();
-    let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
-    let present: Vec<NodeId> = present.map(|member| member.id).collect();
+    let present = present(world, absent);
+    unfinished_tasks(world, is_changing, absent)
+        .or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
+}
+
+/// Like [`unfinished_work`], but the replicas may differ.
+pub fn unfinished_tasks(world: &World, is_changing: bool, absent: &[String]) -> Option<String> {
+    let present = present(world, absent);
     if world.ring_members().is_empty() {
         // The last node has left, so there is nobody to elect.
         return None;
@@ -26,8 +31,28 @@ pub fn unfinished_work(world: &World, is_changing: bool, absent: &[String]) -> O
     let work = |node: NodeId| {
         work_of(world, node, &present, absent).map(|(found, expected)| sentence(world.label(node), found, expected))
     };
-    let nodes = || present.iter().copied();
-    nodes().find_map(work).or_else(|| nodes().find_map(|node| difference(world, node, &present)))
+    present.iter().copied().find_map(work)
+}
+
+fn present(world: &World, absent: &[String]) -> Vec<NodeId> {
+    let members = world.topology.record().members.iter();
+    members.filter(|member| !absent.iter().any(|label| **label == *member.label)).map(|member| member.id).collect()
+}
+
+/// Describes a running replica that lacks the newest version of a key, if that version `is_due`. O(keys).
+pub fn stale_replica(world: &World, is_due: impl Fn(Version) -> bool) -> Option<String> {
+    world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(|(key, newest)| {
+        let is_stale = |node: &&NodeId| {
+            let Some(replica) = world.sound_replica(**node) else { return false };
+            match world.version_at(**node, &key) {
+                Some(held) => held < newest,
+                None => replica.knows_deleted(&key, newest).is_none(),
+            }
+        };
+        let node = *world.topology.replicas(key.token()).as_slice().iter().find(is_stale)?;
+        let subject = format!("{}: its copy of {}", world.label(node), shown(&key));
+        Some(sentence(subject, shown_version(world.version_at(node, &key)), newest))
+    })
 }
 
 /// Returns true if all nodes that are up have the same view of the membership.

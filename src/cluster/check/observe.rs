@@ -129,7 +129,10 @@ impl Sink for Checkers {
             Observation::TrapKilled => self.hit(Probe::CrashAtMessage, 1),
 
             Observation::Founded | Observation::VotersAppointed => self.on_committed(world, OPERATOR, &world.topology),
-            Observation::TopologyChanged { before, .. } => self.on_topology_changed(world, before),
+            Observation::TopologyChanged { before, .. } => {
+                self.probe_copying(world);
+                self.on_topology_changed(world, before);
+            }
             Observation::ChangeEnded { kind, outcome: ChangeOutcome::Complete(moved), started, .. }
                 if kind.is_repair() =>
             {

@@ -83,6 +83,16 @@ named_enum! {
         QuorumAlone = "quorum recovered alone",
         /// Every log was damaged at once, and no key was lost.
         AllLogsDamaged = "all logs damaged",
+        /// A ring change began to copy while the replicas of a key differed.
+        UnequalAtCopying = "copying from unequal replicas",
+        /// A ring change began to copy the data of several nodes that leave.
+        SeveralLeave = "several nodes leave at once",
+        /// Hints alone brought the replicas up to date.
+        HintsAlone = "only hints",
+        /// Read repair alone did.
+        ReadRepairAlone = "only read repair",
+        /// One pass of anti-entropy alone did.
+        RepairAlone = "only repair",
     }
 }
 

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{PlanOp, PlanRequest, value_of};
-use crate::api::{Error, OpReport, ReadReport, RequestOptions};
+use crate::api::{Error, OpReport, ReadReport, RequestOptions, WriteReport};
+use crate::cluster::check::rules::violation;
 use crate::cluster::{Cluster, OperationId};
 use crate::history::zones::{self, HistoryAction, HistoryEntry};
 use crate::types::{Time, Value};
@@ -21,6 +22,8 @@ pub(super) struct PlanClients {
     pub is_history_over: bool,
     /// The most that a clock was wrong.
     pub max_skew: Time,
+    /// The sum of the latencies of the operations that succeeded.
+    pub latency: Time,
     /// The number of answers by error code, and under `ok` the successes.
     pub answers: BTreeMap<&'static str, u64>,
 }
@@ -52,8 +55,18 @@ impl PlanClients {
         let now = cluster.now();
         for (id, answer) in cluster.take_answers(|_| true) {
             let Some((request, start)) = self.open.remove(&id) else { continue };
-            if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, start)) {
-                return Some(format!("KV-4 {}: a read shows an expired value, or hides one too early", request.key));
+            match &answer {
+                Ok(OpReport::Read(read)) if self.ignores_expiry(read, start) => {
+                    let (found, expected) = match read.value {
+                        Some(_) => ("an expired value", "none"),
+                        None => ("no value", "one that has not expired yet"),
+                    };
+                    return Some(violation("KV-4", format!("a read of {}", request.key), found, expected));
+                }
+                Ok(OpReport::Read(ReadReport { took, .. }) | OpReport::Written(WriteReport { took, .. })) => {
+                    self.latency = self.latency.plus(*took);
+                }
+                Err(_) => {}
             }
             let code = answer.as_ref().map_or_else(|error| error.code().name(), |_| "ok");
             *self.answers.entry(code).or_default() += 1;
@@ -78,7 +91,8 @@ impl PlanClients {
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
-        is_overdue.then(|| format!("KV-11 {}: a client has no answer after its deadline", oldest.key))
+        is_overdue
+            .then(|| violation("KV-11", format!("a client of {}", oldest.key), "no answer", "one by its deadline"))
     }
 
     /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
@@ -107,7 +121,8 @@ impl PlanClients {
         let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
         let first_wrong = times.partition_point(|time| anomaly_by(*time).is_none());
         let time = *times.get(first_wrong)?;
-        Some((Time(time), format!("KV-5 {}", anomaly_by(time)?)))
+        let found = format!("an anomaly ({})", anomaly_by(time)?);
+        Some((Time(time), violation("KV-5", "the history of the clients", found, "a linearizable one")))
     }
 
     fn ignores_expiry(&self, read: &ReadReport, start: Time) -> bool {

@@ -1,4 +1,4 @@
-//! Draws the plan of a seed. The order of the draws is part of what a seed means: any change here changes every plan.
+//! Draws the plain plan of a seed. The order of the draws is part of what a seed means: any change here changes every plan.
 
 use std::collections::VecDeque;
 
@@ -12,8 +12,8 @@ use crate::types::rng::{Rng, RngStreams};
 use crate::types::{Level, Limits, Time};
 
 impl SeedPlan {
-    /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.
-    pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
+    /// Like [`SeedPlan::draw`], without the [variations](super::variations).
+    pub(super) fn draw_plain(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
 
@@ -58,7 +58,7 @@ impl SeedPlan {
 
         let outage = outage(rng);
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
-        SeedPlan { config, steps, outage, damages_all }
+        SeedPlan { config, steps, outage, damages_all, only: None }
     }
 }
 
@@ -87,7 +87,7 @@ fn outage(rng: &mut Rng) -> Option<Outage> {
 }
 
 /// Draws a size from 1 to 4.
-fn tiny(rng: &mut Rng) -> usize {
+pub(super) fn tiny(rng: &mut Rng) -> usize {
     1 + rng.below(4) as usize
 }
 
@@ -323,7 +323,7 @@ impl PlanGenerator {
                 let node = if force { pick_node(rng, down)? } else { node };
                 members.retain(|other| *other != node);
                 down.retain(|other| *other != node);
-                NemesisOp::Leave { node, force }
+                NemesisOp::Leave { nodes: vec![node], force }
             }
             NemesisKind::MessageTrap | NemesisKind::KillTrap => NemesisOp::Trap(message_trap(rng, node, kind)),
             // A clear is rare, since it also deletes the harm that other faults have done to the data.
@@ -378,7 +378,7 @@ fn power_loss_at(rng: &mut Rng, node: String, message: &'static str, nth: u32) -
     Trap { node, message, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
 }
 
-fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
+pub(super) fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
 }
 
@@ -426,7 +426,7 @@ const TRAPPED: [&str; 20] = [
     "write back",
 ];
 /// The approximate size of a key with its value.
-const ENTRY_BYTES: usize = 24;
+pub(super) const ENTRY_BYTES: usize = 24;
 /// The size of the longest key with the longest value. No page of these tiny sizes has more.
 const MAX_ENTRY_BYTES: usize = 40;
 /// The number of full checks during the steps of a run.

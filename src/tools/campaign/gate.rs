@@ -19,6 +19,8 @@ pub(super) struct Totals {
     pub messages: u64,
     pub checks: u64,
     pub virtual_us: u64,
+    pub latency_us: u64,
+    pub terms: u64,
     /// The number of seeds that ended [without a leader](SeedOutcome::is_stranded).
     pub stranded: u64,
     /// A hash over the hashes of all seeds, in order.
@@ -36,6 +38,8 @@ impl Totals {
         self.messages += outcome.messages;
         self.checks += outcome.checks;
         self.virtual_us += outcome.took.0;
+        self.latency_us += outcome.latency.0;
+        self.terms += outcome.terms;
         self.stranded += u64::from(outcome.is_stranded);
         self.hash = xxh3_64_with_seed(&outcome.hash.to_le_bytes(), self.hash);
     }

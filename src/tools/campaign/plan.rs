@@ -9,7 +9,7 @@
 use std::fmt;
 
 use crate::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
-use crate::cluster::{Cluster, ClusterConfig, Trap};
+use crate::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
 use crate::types::{Level, Time};
 
 /// The plan of one seed.
@@ -23,6 +23,19 @@ pub struct SeedPlan {
     pub outage: Option<Outage>,
     /// True if the logs of all nodes are damaged at the very end.
     pub damages_all: bool,
+    /// If set, this alone brings stale replicas up to date, and has to do all of that.
+    pub only: Option<Mechanism>,
+}
+
+/// A way in which a replica gets the writes that it has missed. Where all three work, each hides the bugs of the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mechanism {
+    /// Hinted handoff.
+    Hints,
+    /// Read repair.
+    ReadRepair,
+    /// Anti-entropy.
+    Repair,
 }
 
 impl SeedPlan {
@@ -119,8 +132,8 @@ pub enum NemesisOp {
     Clear,
     /// Adds a node of this weight.
     Join(String, f64),
-    /// Removes `node`; with `force` as a dead one.
-    Leave { node: String, force: bool },
+    /// Removes `nodes` in one ring change; with `force` as dead ones.
+    Leave { nodes: Vec<String>, force: bool },
     /// Runs anti-entropy.
     Repair,
     /// Gives these admin commands at the same moment, as several operators do. Each waits for its own result.
@@ -164,12 +177,22 @@ impl NemesisOp {
         }
     }
 
+    /// Returns true if it cuts the power of a node, now or later.
+    pub(super) fn cuts_power(&self) -> bool {
+        matches!(
+            self,
+            NemesisOp::Kill { power_loss: true, .. }
+                | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
+                | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
+        )
+    }
+
     /// Returns the admin command that it stands for, if it may be one of [several](NemesisOp::Together).
     pub(super) fn command(&self) -> Option<AdminCommand> {
         Some(match self {
             NemesisOp::Join(node, weight) => AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None },
-            NemesisOp::Leave { node, force: false } => {
-                AdminCommand::RemoveNodes { labels: vec![node.clone()], force: false }
+            NemesisOp::Leave { nodes, force: false } => {
+                AdminCommand::RemoveNodes { labels: nodes.clone(), force: false }
             }
             NemesisOp::Repair => AdminCommand::Repair,
             NemesisOp::Clear => AdminCommand::ClearData,
@@ -207,7 +230,7 @@ impl NemesisOp {
             NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
             NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
             NemesisOp::Clear => cluster.start_clear_data()?,
-            NemesisOp::Leave { node, force } => cluster.start_remove_node(node, *force)?,
+            NemesisOp::Leave { nodes, force } => cluster.start_remove_nodes(nodes, *force)?,
             NemesisOp::Repair => _ = cluster.repair()?,
             NemesisOp::Together(_) => unreachable!("the run starts these, because it has to poll them"),
         }
@@ -235,8 +258,8 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
             NemesisOp::Trap(trap) => write!(f, "{trap}"),
             NemesisOp::Clear => write!(f, "clear --data"),
-            NemesisOp::Leave { node, force: true } => write!(f, "removenode {node} --force"),
-            NemesisOp::Leave { node, .. } => write!(f, "removenode {node}"),
+            NemesisOp::Leave { nodes, force: true } => write!(f, "removenode {} --force", nodes.join(" ")),
+            NemesisOp::Leave { nodes, .. } => write!(f, "removenode {}", nodes.join(" ")),
             NemesisOp::Repair => write!(f, "repair"),
             NemesisOp::Together(ops) => {
                 write!(f, "at once: {}", ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", "))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::plan::{PlanStep, SeedPlan};
+use super::plan::{Mechanism, PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
 use super::{CampaignConfig, CampaignStatus, runner::Campaign};
 use crate::cluster::{ClusterConfig, Probe};
@@ -35,7 +35,12 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     if !totals.unmet().is_empty() {
         page.line(&format!("never hit: {}", totals.unmet().join(", ")));
     }
-    page.line(&format!("{} messages, {} checks", grouped(totals.messages), grouped(totals.checks)));
+    let successes = totals.answers.get("ok").copied().unwrap_or(0);
+    if let Some(mean) = totals.latency_us.checked_div(successes) {
+        page.line(&format!("mean latency of a success: {}", timespan(Time(mean))));
+    }
+    let [messages, terms, checks] = [totals.messages, totals.terms, totals.checks].map(grouped);
+    page.line(&format!("{messages} messages, {terms} terms, {checks} checks"));
     if totals.stranded > 0 {
         let why = "most voters' logs were damaged, and those voters could not be removed";
         page.line(&format!("{} ended without a leader: {why}", grouped(totals.stranded)));
@@ -80,6 +85,7 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
         "ops": totals.ops(), "answers": totals.answers,
         "faults": totals.faults(), "faults_by_kind": totals.faults, "mended": totals.mended,
         "messages": totals.messages, "checks": totals.checks,
+        "terms": totals.terms, "total_latency_us": totals.latency_us,
         "probes": probes, "stranded": totals.stranded, "probes_unmet": totals.unmet(),
         "below_floor": campaign.lacks, "violations": violation.as_slice(),
         "campaign_hash": format!("{:016x}", totals.hash),
@@ -107,7 +113,12 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     let ClusterConfig { nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
     let cluster = format!("{nodes} nodes, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
-    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}"));
+    let only = match small.only {
+        Some(Mechanism::Hints) => ", without repair",
+        Some(Mechanism::ReadRepair | Mechanism::Repair) => ", without hints and periodic repair",
+        None => "",
+    };
+    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{only}"));
     page.line("");
 
     let planned = run.step_times.iter().zip(&small.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));

@@ -11,6 +11,7 @@ use std::{sync::mpsc, thread};
 
 use super::seed_run::{SeedOutcome, Violation, play};
 use super::{CampaignConfig, CampaignStatus, gate::Totals};
+use crate::cluster::check::rules::violation;
 
 /// A campaign that has ended.
 #[derive(Debug, Default)]
@@ -103,7 +104,7 @@ fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
         let one = outcome.hash;
         let other = play(&plan).hash;
         if one != other {
-            let what = format!("DET-1 two runs of the seed gave the hashes {one:016x} and {other:016x}");
+            let what = violation("DET-1", "the hash of a second run", format!("{other:016x}"), format!("{one:016x}"));
             outcome.violation = Some(Violation { what, at: outcome.took, steps: plan.steps.len() });
         }
     }

@@ -2,10 +2,12 @@
 
 mod damage;
 mod healing;
+mod mechanisms;
 mod operators;
 
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +16,8 @@ use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use crate::api::recording::RecordedEvent;
 use crate::api::{Error, Fault, TracedMessage};
-use crate::cluster::{AdminJob, Backing, Cluster, Probe, Trap, TrapEffect};
+use crate::cluster::check::rules;
+use crate::cluster::{AdminJob, Backing, Cluster, Probe};
 use crate::storage::disk::{Disk, MemoryDisk};
 use crate::storage::log::SyncPolicy;
 use crate::types::{ErrorCode, Time};
@@ -34,6 +37,10 @@ pub struct SeedOutcome {
     pub messages: u64,
     /// The number of things on which invariants were checked.
     pub checks: u64,
+    /// The sum of the latencies of the operations that succeeded.
+    pub latency: Time,
+    /// The last term in which a leader was elected.
+    pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
     /// True if it ended without a leader: most voters had lost their votes, and could not be removed.
@@ -94,7 +101,7 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 
     let (what, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
-        Ok(Err(error)) => (format!("MOVE-4 the cluster does not start: {error}"), 0),
+        Ok(Err(error)) => (rules::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
         Err(panic) => (panic_text(&*panic), plan.steps.len()),
     };
     SeedOutcome { violation: Some(Violation { what, at: Time(0), steps }), ..SeedOutcome::default() }
@@ -142,8 +149,18 @@ enum EarlyEnd {
 
 type RunResult<T = ()> = Result<T, EarlyEnd>;
 
-fn violation<T>(what: String) -> RunResult<T> {
-    Err(EarlyEnd::Violation(what))
+fn violation<T>(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> RunResult<T> {
+    Err(EarlyEnd::Violation(rules::violation(invariant, subject, found, expected)))
+}
+
+/// Ends the run if there is a violation.
+fn ensure_none(violation: Option<String>) -> RunResult {
+    violation.map_or(Ok(()), |what| Err(EarlyEnd::Violation(what)))
+}
+
+/// Describes an error as what a check has found.
+fn an_error(error: impl Display) -> String {
+    format!("an error ({error})")
 }
 
 impl<'a> SeedRun<'a> {
@@ -167,7 +184,7 @@ impl<'a> SeedRun<'a> {
     /// Plays the steps and the healing. Returns the first violation.
     fn play(&mut self) -> Option<Violation> {
         let played = panic::catch_unwind(AssertUnwindSafe(|| self.take_steps().and_then(|()| self.heal())));
-        let result = played.unwrap_or_else(|panic| violation(panic_text(&*panic)));
+        let result = played.unwrap_or_else(|panic| Err(EarlyEnd::Violation(panic_text(&*panic))));
         let (at, what) = match result.err()? {
             EarlyEnd::Violation(what) => (self.cluster.now(), what),
             EarlyEnd::ViolationAt(at, what) => (at, what),
@@ -202,12 +219,10 @@ impl<'a> SeedRun<'a> {
             | NemesisOp::SkewAll(_)
             | NemesisOp::Damage { .. }
             | NemesisOp::Clear => true,
-            NemesisOp::Kill { power_loss: true, .. }
-            | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
-            | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
-            | NemesisOp::Leave { force: true, .. } => self.plan.config.sync != SyncPolicy::Always,
+            // Two nodes may be a whole write quorum.
+            NemesisOp::Leave { nodes, force: true } => nodes.len() > 1 || self.plan.config.sync != SyncPolicy::Always,
             NemesisOp::Together(ops) => ops.contains(&NemesisOp::Clear),
-            _ => false,
+            _ => op.cuts_power() && self.plan.config.sync != SyncPolicy::Always,
         };
         if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
             self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
@@ -255,20 +270,14 @@ impl<'a> SeedRun<'a> {
         if let Some((at, what)) = self.cluster.first_violation() {
             return Err(EarlyEnd::ViolationAt(*at, what.clone()));
         }
-        match wrong_result.or(wrong_answer) {
-            Some(what) => violation(what),
-            None => Ok(()),
-        }
+        ensure_none(wrong_result.or(wrong_answer))
     }
 
     fn check(&mut self) -> RunResult {
         self.collect()?;
         let report = self.cluster.check();
         self.outcome.checks += report.checked.iter().map(|(_, things)| things).sum::<u64>();
-        match report.violations.into_iter().next() {
-            Some(what) => violation(what),
-            None => Ok(()),
-        }
+        ensure_none(report.violations.into_iter().next())
     }
 
     fn into_outcome(self) -> SeedOutcome {
@@ -284,6 +293,8 @@ impl<'a> SeedRun<'a> {
         SeedOutcome {
             answers: clients.answers,
             messages: cluster.world().messages_sent(),
+            latency: clients.latency,
+            terms: cluster.world().elected_term,
             took: cluster.now(),
             hash: cluster.event_hash(),
             messages_about,

@@ -1,4 +1,4 @@
-use super::plan::{NemesisOp, PlanStep, SeedPlan};
+use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
 use crate::api::{DiskCorruption, MessageEnd, TracedMessage};
@@ -53,10 +53,72 @@ fn profile_selects_faults() {
     assert!(names(Profile::Skew, 1..50).contains("skew"));
 }
 
-/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe except the stale leader.
+#[test]
+fn seed_with_one_mechanism_has_no_other() {
+    let plans = (1..200).map(|seed| SeedPlan::draw(seed, Profile::Default, None, 200));
+    let mut met = Vec::new();
+    for (only, plan) in plans.filter_map(|plan| Some((plan.only?, plan))) {
+        let reads = plan.steps.iter().any(|step| matches!(step, PlanStep::Request(it) if it.op == PlanOp::Get));
+        let repairs = plan.steps.iter().any(|step| step.to_string().contains("repair"));
+        assert_eq!((plan.config.hints.capacity > 0, reads), (only == Mechanism::Hints, only == Mechanism::ReadRepair));
+        assert!(plan.config.agents.repair_every > Time(3_600 * Time::SECOND.0));
+        assert!(!repairs || only == Mechanism::Repair);
+        met.push(only);
+    }
+    assert!([Mechanism::Hints, Mechanism::ReadRepair, Mechanism::Repair].iter().all(|it| met.contains(it)));
+}
+
+#[test]
+fn two_nodes_leave_at_once() {
+    let is_pair =
+        |step: &PlanStep| matches!(step, PlanStep::Nemesis(NemesisOp::Leave { nodes, .. }) if nodes.len() == 2);
+    let plans = (1..=100).map(|seed| SeedPlan::draw(seed, Profile::Membership, None, 400));
+    let mut outcomes = plans.filter(|plan| plan.steps.iter().any(is_pair)).map(|plan| seed_run::play(&plan));
+    assert!(outcomes.any(|outcome| outcome.probes.contains_key(&Probe::SeveralLeave)));
+}
+
+/// Otherwise a race would vanish whenever the shrinker leaves out an earlier request.
+#[test]
+fn earlier_request_does_not_change_later_delays() {
+    let latency = |draws_per_message, keys: [Option<&str>; 2]| {
+        let drawn = SeedPlan::draw_plain(1, Profile::Network, Some(3), 1);
+        let config = ClusterConfig { draws_per_message, rare_branches: false, ..drawn.config };
+        let put = |key: &str| plan::PlanRequest {
+            key: key.to_owned(),
+            level: Level::All,
+            via: None,
+            op: PlanOp::Put(1, None),
+        };
+        let steps =
+            keys.iter().flat_map(|key| [key.map(put).map(PlanStep::Request), Some(PlanStep::Advance(Time(50_000)))]);
+        seed_run::play(&SeedPlan { config, steps: steps.flatten().collect(), ..drawn }).latency.0
+    };
+    let adds_up = |per_message| {
+        let [first, second, both] =
+            [[Some("a"), None], [None, Some("b")], [Some("a"), Some("b")]].map(|keys| latency(per_message, keys));
+        first + second == both
+    };
+    assert_eq!((adds_up(true), adds_up(false)), (true, false));
+}
+
+/// The service of 24 seeds of each of [`PROFILES`]: successes, their mean latency in microseconds, messages, terms, and
+/// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
+/// change it here.
+const SERVICE: [[u64; 5]; 6] = [
+    [7_026, 32_069, 93_195, 49, 172],
+    [9_315, 27_133, 89_000, 28, 159],
+    [5_692, 19_339, 82_649, 77, 182],
+    [8_229, 19_583, 95_474, 53, 185],
+    [9_197, 24_604, 97_740, 59, 195],
+    [6_763, 11_805, 98_814, 102, 177],
+];
+/// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
+const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
+
+/// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but two.
 #[test]
 fn all_profiles_run_clean() {
-    let mut shares = String::new();
+    let mut service = Vec::new();
     let mut met = std::collections::BTreeSet::new();
     for profile in PROFILES {
         let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
@@ -65,22 +127,21 @@ fn all_profiles_run_clean() {
         let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
         assert!(faults > 240 && checks > 100_000, "{summary}");
         assert!(summary["mended"]["heal"].as_u64() > Some(0) && summary["faults_by_kind"]["heal"].is_null());
-        let [ok, unknown] = ["ok", "KV-E202"].map(|code| summary["answers"][code].as_u64().unwrap_or(0) / 96);
-        shares +=
-            &format!("{}: {ok} % ok, {} % failed, {unknown} % indeterminate\n", profile.name(), 100 - ok - unknown);
+        let number = |value: &serde_json::Value| value.as_u64().unwrap();
+        let [latency, messages, terms, took] =
+            ["total_latency_us", "messages", "terms", "virtual_us"].map(|name| number(&summary[name]));
+        let successes = number(&summary["answers"]["ok"]);
+        service.push([successes, latency / successes, messages, terms, took / Time::SECOND.0]);
         met.extend(summary["probes"].as_object().unwrap().keys().cloned());
     }
-    // A store that refused everything would violate few invariants. Find out why these change before you accept it.
-    insta::assert_snapshot!(shares, @"
-    default: 73 % ok, 17 % failed, 10 % indeterminate
-    network: 97 % ok, 1 % failed, 2 % indeterminate
-    disk: 60 % ok, 27 % failed, 13 % indeterminate
-    membership: 87 % ok, 3 % failed, 10 % indeterminate
-    skew: 95 % ok, 4 % failed, 1 % indeterminate
-    beyond-budget: 67 % ok, 26 % failed, 7 % indeterminate
-    ");
-    // A stale leader takes more seeds than there is time for here.
-    let wanted = Probe::ALL.into_iter().filter(|probe| *probe != Probe::StaleLeader).map(Probe::name);
+    let mut counts = service.iter().flatten().zip(SERVICE.iter().flatten()).zip(TOLERANCE.iter().cycle());
+    assert!(
+        counts.all(|((found, expected), percent)| found.abs_diff(*expected) * 100 <= expected * percent),
+        "{service:?}"
+    );
+    // These take more seeds than there is time for here.
+    let rare = [Probe::StaleLeader, Probe::SeveralLeave];
+    let wanted = Probe::ALL.into_iter().filter(|probe| !rare.contains(probe)).map(Probe::name);
     let unmet: Vec<_> = wanted.filter(|name| !met.contains(*name)).collect();
     assert_eq!(unmet, [""; 0]);
 }
@@ -96,10 +157,10 @@ fn campaign_hash_ignores_thread_count() {
     assert_ne!(hash((1, 13), 1), hash((2, 14), 1));
 }
 
+/// These seeds were found with plain plans. With variations they would be other runs.
 #[track_caller]
 fn assert_seed_is_clean(seed: u64, profile: Profile) {
-    let (status, _, _) = summary(&settings((seed, seed + 1), profile, 1_000, 1));
-    assert_eq!(status, CampaignStatus::Clean);
+    assert_eq!(seed_run::play(&SeedPlan::draw_plain(seed, profile, None, 1_000)).violation, None);
 }
 
 /// On a single node, repairs and clears follow each other so fast that they overtake all five versions of one put.
@@ -123,8 +184,8 @@ fn healing_waits_for_purged_values() {
 /// Otherwise this run fails AV-2, and the shrinker takes it for the cause of any other violation of AV-2.
 #[test]
 fn empty_cluster_needs_no_leader() {
-    let mut plan = SeedPlan::draw(9_033_917, Profile::Default, None, 1_000);
-    plan.steps = vec![PlanStep::Nemesis(NemesisOp::Leave { node: "node1".to_owned(), force: false })];
+    let mut plan = SeedPlan::draw_plain(9_033_917, Profile::Default, None, 1_000);
+    plan.steps = vec![PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false })];
     assert_eq!(seed_run::play(&plan).violation.map(|violation| violation.what), None);
 }
 
@@ -165,16 +226,16 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "7fadcd482e2c169d",
-    "c066b47393eb0861",
-    "d05b7cabd3af4e62",
-    "6f3d0a544b0f77ec",
-    "ce6c2ef75535072d",
-    "a417aaa4dd92c859",
-    "8f7a24d16c9b1d48",
-    "676b8fe94eeff5b9",
-    "6a14068b10731606",
-    "8accfd0253c1d5d4",
+    "8a1484bd20b981a8",
+    "3940700068ee86b7",
+    "c9c79fcdc31c5dc5",
+    "c0462092bf5f5776",
+    "2a18242263501362",
+    "2a545c70f2f73cd4",
+    "05305110035e7067",
+    "d2a60ef3c0c369af",
+    "08b285db03c269d1",
+    "571b6b08ff7301bf",
 ];
 
 #[test]
@@ -298,14 +359,14 @@ fn healing_waits_for_slow_trap() {
 /// The only voter takes bit rot for a torn tail. It loses its vote a moment after its start, when node2 notices.
 #[test]
 fn healing_waits_for_witness_of_bit_rot() {
-    let plan = SeedPlan::draw(15_306_086, Profile::Default, Some(2), 120);
+    let plan = SeedPlan::draw_plain(15_306_086, Profile::Default, Some(2), 120);
     assert_eq!(seed_run::play(&plan).violation, None);
 }
 
 /// A join aborts, and the only voter loses its disk before the joiner is stopped.
 #[test]
 fn removed_node_may_keep_old_view() {
-    let plan = SeedPlan::draw(15_723_369, Profile::Default, Some(2), 300);
+    let plan = SeedPlan::draw_plain(15_723_369, Profile::Default, Some(2), 300);
     assert_eq!(seed_run::play(&plan).violation, None);
 }
 
@@ -317,11 +378,11 @@ fn stranded_ring_change_is_not_violation() {
         let played = (0..40).map(|moment| {
             let steps = vec![
                 PlanStep::Advance(Time::SECOND),
-                PlanStep::Nemesis(NemesisOp::Leave { node: "node1".to_owned(), force: false }),
+                PlanStep::Nemesis(NemesisOp::Leave { nodes: vec!["node1".to_owned()], force: false }),
                 PlanStep::Advance(Time(moment * 1_000)),
                 PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
-            let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
+            let drawn = SeedPlan::draw_plain(7, Profile::Default, Some(nodes), 1);
             let config = ClusterConfig { vnodes: 8, replicas: 3, recover_prefix: true, ..drawn.config };
             seed_run::play(&SeedPlan { config, steps, ..drawn })
         });
@@ -338,15 +399,15 @@ fn stranded_ring_change_is_not_violation() {
 
 #[test]
 fn failure_report_matches_snapshot() {
-    let plan = SeedPlan::draw(5, Profile::Network, Some(3), 30);
+    let plan = SeedPlan::draw_plain(5, Profile::Network, Some(3), 30);
     let ask = |wish| {
         PlanStep::Request(plan::PlanRequest { key: "quorum1".to_owned(), level: Level::Quorum, via: None, op: wish })
     };
     let steps = vec![
-        ask(plan::PlanOp::Put(7, None)),
+        ask(PlanOp::Put(7, None)),
         PlanStep::Advance(Time(1_500)),
         PlanStep::Nemesis(plan::NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
-        ask(plan::PlanOp::Get),
+        ask(PlanOp::Get),
     ];
     let config =
         ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, replicas: 3, ..plan.config.clone() };

@@ -8,9 +8,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use super::healing::{POLL_INTERVAL, TIMEOUT};
-use super::{RunResult, SeedRun, violation};
+use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
+use super::{RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::api::{Error, RequestOptions};
+use crate::cluster::check::rules;
 use crate::cluster::{Backing, Cluster, ClusterConfig, Probe};
 use crate::storage::disk::Disk;
 use crate::types::Level;
@@ -29,9 +30,8 @@ impl SeedRun<'_> {
         let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         match reopened {
-            Ok(None) => {}
-            Ok(Some(what)) => return violation(what),
-            Err(error) => return violation(format!("WAL-4 the nodes do not recover from their damaged logs: {error}")),
+            Ok(found) => ensure_none(found)?,
+            Err(error) => return violation("WAL-4", "the start with damaged logs", an_error(error), "a recovery"),
         }
 
         self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
@@ -46,7 +46,7 @@ impl SeedRun<'_> {
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = cluster.unfinished_work(&[]) {
             if cluster.now() > deadline {
-                return Ok(Some(format!("AV-2 {work}, long after restarting with damaged logs")));
+                return Ok(Some(format!("AV-2 long after the start with damaged logs, {work}")));
             }
             cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
         }
@@ -54,7 +54,8 @@ impl SeedRun<'_> {
         for key in keys {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
-                return Ok(Some(format!("KV-1 {key} has lost its last value, which one damaged log still had")));
+                let expected = "its last one, which one damaged log still had";
+                return Ok(Some(rules::violation("KV-1", key, shown_value(found.as_deref()), expected)));
             }
         }
         Ok(cluster.check().violations.into_iter().next())

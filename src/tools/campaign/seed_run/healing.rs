@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{EarlyEnd, RunResult, SeedRun, violation};
+use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::api::recording::RecordedEvent;
 use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
 use crate::cluster::check::convergence;
@@ -26,7 +26,7 @@ impl SeedRun<'_> {
         self.wait_until(TIMEOUT, |run| !run.cluster.world().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
-            return violation(format!("MOVE-5 '{op}' has neither a result nor an error"));
+            return violation("MOVE-5", format!("'{op}'"), "no answer", "a result or an error");
         }
 
         let mut absent = self.choose_absent();
@@ -58,6 +58,9 @@ impl SeedRun<'_> {
             return self.check_history();
         }
 
+        if let Some(only) = self.plan.only {
+            self.rely_on(only)?;
+        }
         self.await_background_work(&[])?;
         self.check_history()?;
         if self.cluster.world().ring_members().is_empty() {
@@ -68,7 +71,7 @@ impl SeedRun<'_> {
 
         self.say("addnode last".to_owned());
         if let Err(error) = self.cluster.add_node("last", 1.0) {
-            return violation(format!("MOVE-4 no node can join after healing: {error}"));
+            return violation("MOVE-4", "a join after healing", an_error(error), "success");
         }
         self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && convergence::is_agreed(run.cluster.world()))?;
         self.check()?;
@@ -92,7 +95,7 @@ impl SeedRun<'_> {
     }
 
     /// Notes and applies an operation. Returns its error, which most callers leave to later checks.
-    fn operate(&mut self, op: NemesisOp) -> Option<Error> {
+    pub(super) fn operate(&mut self, op: NemesisOp) -> Option<Error> {
         self.say(op.to_string());
         self.apply(&op).err()
     }
@@ -206,7 +209,7 @@ impl SeedRun<'_> {
 
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
-        violation(format!("MOVE-4 {} cannot be removed by force: {error}", dead.join(" ")))
+        violation("MOVE-4", format!("the forced removal of {}", dead.join(" ")), an_error(error), "success")
     }
 
     /// Tries for a while to remove the `dead` nodes. Returns the last error if that fails.
@@ -230,22 +233,27 @@ impl SeedRun<'_> {
     fn await_background_work(&mut self, absent: &[String]) -> RunResult {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early, so there must be time for two.
-        let timeout = TIMEOUT.plus(Time(2 * self.plan.config.agents.repair_every.0));
-        self.wait_until(timeout, |run| run.clients.open.is_empty() && run.cluster.unfinished_work(absent).is_none())?;
-        let Some(work) = self.cluster.unfinished_work(absent) else { return Ok(()) };
-        violation(format!("AV-2 {work}, {} s after healing", timeout.0 / Time::SECOND.0))
+        let repairs = if self.plan.only.is_some() { 0 } else { 2 * self.plan.config.agents.repair_every.0 };
+        self.await_end_of(TIMEOUT.plus(Time(repairs)), |cluster| cluster.unfinished_work(absent))
+    }
+
+    /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the `timeout`.
+    pub(super) fn await_end_of(&mut self, timeout: Time, work: impl Fn(&Cluster) -> Option<String>) -> RunResult {
+        self.wait_until(timeout, |run| run.clients.open.is_empty() && work(&run.cluster).is_none())?;
+        let seconds = timeout.0 / Time::SECOND.0;
+        ensure_none(work(&self.cluster).map(|work| format!("AV-2 {seconds} s after healing, {work}")))
     }
 
     /// REP-2: checks that a repair of equal replicas finds nothing.
     fn check_repair_is_idle(&mut self) -> RunResult {
         self.say(NemesisOp::Repair.to_string());
         let wrong = match self.cluster.repair() {
-            Ok(report) if !report.left_out.is_empty() => format!("{} did not answer", report.left_out.join(" ")),
+            Ok(report) if !report.left_out.is_empty() => format!("no answer from {}", report.left_out.join(" ")),
             Ok(report) if report.pairs.is_empty() && report.compared.dropped == 0 => return Ok(()),
-            Ok(_) => "it found differences".to_owned(),
-            Err(error) => error.to_string(),
+            Ok(_) => "differences".to_owned(),
+            Err(error) => an_error(error),
         };
-        violation(format!("REP-2 a repair should have had nothing to do: {wrong}"))
+        violation("REP-2", "a repair of equal replicas", wrong, "nothing to do")
     }
 
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
@@ -265,29 +273,51 @@ impl SeedRun<'_> {
             let is_majority = 2 * level.need(copies) > copies;
 
             self.on_every_key(keys, &|cluster, key| cluster.start_put(key, value, &options))?;
+            if can_read && level.need(copies) == copies {
+                self.check_listing(keys)?;
+            }
             if can_read {
-                self.read_back(keys, &options, |found| !is_majority || found == Some(value))?;
+                self.read_back(keys, &options, is_majority, Some(value))?;
                 self.on_every_key(keys, &|cluster, key| cluster.start_delete(key, &options))?;
             }
             if can_read && level == Level::Quorum {
-                self.read_back(keys, &options, |found| found.is_none())?;
+                self.read_back(keys, &options, true, None)?;
             }
         }
         self.collect()
     }
 
-    /// KV-3: reads each key, and checks that its value is `expected`.
+    /// KV-3: checks that a listing in small pages has these `keys`, which all replicas have, and no others.
+    fn check_listing(&self, keys: &KeySet) -> RunResult {
+        let (mut listed, mut after) = (Vec::new(), None);
+        // One page more than there are keys shows a listing that never ends.
+        for _ in 0..=keys.len() {
+            let (page, has_more) = self.cluster.world().list(after.as_ref(), LISTING_PAGE);
+            listed.extend(page.iter().filter(|it| it.visible).map(|it| it.key.bytes().escape_ascii().to_string()));
+            after = page.last().map(|it| it.key.clone());
+            if !has_more {
+                break;
+            }
+        }
+        listed.sort_unstable();
+        let expected = Vec::from_iter(keys.iter().cloned());
+        if listed == expected { Ok(()) } else { violation("KV-3", "a listing", listed.join(" "), expected.join(" ")) }
+    }
+
+    /// KV-3: reads each key. If the level `is_majority`, it checks that the value is the `expected` one.
     fn read_back(
         &mut self,
         keys: &KeySet,
         options: &RequestOptions,
-        expected: impl Fn(Option<&[u8]>) -> bool,
+        is_majority: bool,
+        expected: Option<&[u8]>,
     ) -> RunResult {
         let answers = self.on_every_key(keys, &|cluster, key| cluster.start_get(key, options))?;
-        let is_right = |answer: &OpReport| matches!(answer, OpReport::Read(read) if expected(read.value.as_deref()));
-        for (key, answer) in keys.iter().zip(&answers) {
-            if !is_right(answer) {
-                return violation(format!("KV-3 a read of {key} misses the write just before it"));
+        for (key, answer) in keys.iter().zip(&answers).filter(|_| is_majority) {
+            let OpReport::Read(read) = answer else { unreachable!("a get ends with a read report") };
+            if read.value.as_deref() != expected {
+                let subject = format!("a read of {key} just after a write");
+                return violation("KV-3", subject, shown_value(read.value.as_deref()), shown_value(expected));
             }
         }
         Ok(())
@@ -301,7 +331,14 @@ impl SeedRun<'_> {
         for (key, operation) in started {
             match operation.and_then(|operation| self.cluster.wait(operation)) {
                 Ok(answer) => answers.push(answer),
-                Err(error) => return violation(format!("AV-1 an operation on {key} fails after healing: {error}")),
+                Err(error) => {
+                    return violation(
+                        "AV-1",
+                        format!("an operation on {key} after healing"),
+                        an_error(error),
+                        "success",
+                    );
+                }
             }
         }
         Ok(answers)
@@ -318,6 +355,11 @@ impl SeedRun<'_> {
     }
 }
 
+/// Displays a value as violations name it.
+pub(super) fn shown_value(value: Option<&[u8]>) -> String {
+    value.map_or_else(|| "no value".to_owned(), |value| format!("the value '{}'", value.escape_ascii()))
+}
+
 type KeySet = BTreeSet<String>;
 type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId, Error>;
 
@@ -329,3 +371,5 @@ const NOTICE_TIME: Time = Time(3_000_000);
 pub(super) const POLL_INTERVAL: Time = Time(200_000);
 /// More than any clock error of a plan, except those of hours.
 const SMALL_SKEW: Time = Time(6_000_000);
+/// The number of keys in a page of a listing.
+const LISTING_PAGE: usize = 3;

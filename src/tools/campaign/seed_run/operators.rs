@@ -2,6 +2,7 @@
 
 use super::SeedRun;
 use crate::api::{AdminResult, Error};
+use crate::cluster::check::rules::violation;
 use crate::tools::campaign::plan::NemesisOp;
 
 impl SeedRun<'_> {
@@ -25,7 +26,7 @@ impl SeedRun<'_> {
         self.jobs.retain_mut(|(op, job)| {
             let Some(result) = self.cluster.poll_admin(job) else { return true };
             if result.is_ok_and(|result| !is_result_of(op, &result)) {
-                wrong = Some(format!("MOVE-5 '{op}' ends with the result of another command"));
+                wrong = Some(violation("MOVE-5", format!("'{op}'"), "the result of another command", "its own"));
             }
             false
         });
@@ -35,8 +36,8 @@ impl SeedRun<'_> {
 
 fn is_result_of(op: &NemesisOp, result: &AdminResult) -> bool {
     match (op, result) {
-        (NemesisOp::Join(node, _), AdminResult::Added(report))
-        | (NemesisOp::Leave { node, .. }, AdminResult::Removed(report)) => report.nodes == [node.as_str()],
+        (NemesisOp::Join(node, _), AdminResult::Added(report)) => report.nodes == [node.as_str()],
+        (NemesisOp::Leave { nodes, .. }, AdminResult::Removed(report)) => report.nodes == *nodes,
         (NemesisOp::Repair, AdminResult::Repaired(_)) | (NemesisOp::Clear, AdminResult::Cleared(_)) => true,
         _ => false,
     }

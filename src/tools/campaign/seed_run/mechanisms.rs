@@ -1,0 +1,67 @@
+//! The end of a run with only one [`Mechanism`]: it alone has to give every replica the newest version of each key.
+
+use std::collections::BTreeSet;
+
+use super::healing::TIMEOUT;
+use super::{RunResult, SeedRun, an_error, ensure_none, violation};
+use crate::api::RequestOptions;
+use crate::cluster::check::convergence::stale_replica;
+use crate::cluster::{Cluster, Probe};
+use crate::tools::campaign::plan::{Mechanism, NemesisOp};
+use crate::types::{Level, Version};
+
+impl SeedRun<'_> {
+    /// Lets the mechanism do its work once, and checks the replicas.
+    pub(super) fn rely_on(&mut self, only: Mechanism) -> RunResult {
+        self.say("wait for a leader and no hints".to_owned());
+        self.await_end_of(TIMEOUT, Cluster::unfinished_tasks)?;
+        if self.cluster.world().ring_members().is_empty() {
+            return Ok(());
+        }
+
+        let had_work = match only {
+            Mechanism::Hints => self.cluster.probes().contains_key(&Probe::HintDelivered),
+            _ => stale_replica(self.cluster.world(), |_| true).is_some(),
+        };
+        let (invariant, work, probe) = match only {
+            Mechanism::Hints => ("HINT-2", "all hints", Probe::HintsAlone),
+            Mechanism::ReadRepair => {
+                self.read_every_key()?;
+                ("REP-3", "a read", Probe::ReadRepairAlone)
+            }
+            Mechanism::Repair => {
+                self.say(NemesisOp::Repair.to_string());
+                if let Err(error) = self.cluster.repair() {
+                    return violation("REP-2", "a repair after healing", an_error(error), "success");
+                }
+                ("REP-2", "a repair", Probe::RepairAlone)
+            }
+        };
+
+        // Hints end with the process that keeps them. These plans have no skew, so a version has the time of its write.
+        let world = self.cluster.world();
+        let has_kept_hints =
+            |version: Version| world.process(version.coordinator).is_some_and(|it| it.started < version.time);
+        let stale = stale_replica(world, |version| only != Mechanism::Hints || has_kept_hints(version));
+        ensure_none(stale.map(|what| format!("{invariant} after {work}, {what}")))?;
+
+        if had_work {
+            self.outcome.probes.insert(probe, 1);
+        }
+
+        // Lost hints and tombstones are left for anti-entropy, which does not start by itself here.
+        self.operate(NemesisOp::Repair);
+        Ok(())
+    }
+
+    /// Reads half of the keys at ONE, which repairs after the answer, and the others at ALL.
+    fn read_every_key(&mut self) -> RunResult {
+        for (half, level) in [Level::One, Level::All].into_iter().enumerate() {
+            let keys: BTreeSet<String> = self.clients.keys.iter().skip(half).step_by(2).cloned().collect();
+            self.say(format!("get every other key --consistency {}", level.name()));
+            let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
+            self.on_every_key(&keys, &|cluster, key| cluster.start_get(key, &options))?;
+        }
+        self.await_end_of(TIMEOUT, Cluster::unfinished_tasks)
+    }
+}

@@ -1,0 +1,166 @@
+//! Changes to a drawn plan that lead it into situations which random faults rarely give.
+//!
+//! They have a stream of their own, so a seed's plain plan stays the same when one is added. Tests keep seeds that once
+//! found a bug, and play their plain plans.
+
+use super::draw::{ENTRY_BYTES, pick, tiny};
+use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use super::profile::Profile;
+use crate::api::{Fault, HealScope};
+use crate::types::Time;
+use crate::types::rng::{Rng, RngStreams};
+
+impl SeedPlan {
+    /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.
+    pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
+        let mut plan = SeedPlan::draw_plain(seed, profile, nodes, ops);
+        vary(&mut plan, profile);
+        plan
+    }
+}
+
+/// Draws the variations of a seed, and applies them to its plain plan.
+fn vary(plan: &mut SeedPlan, profile: Profile) {
+    let rng = &mut RngStreams::new(plan.config.seed).stream("variations");
+    plan.config.draws_per_message = true;
+    if rng.below(4) == 0 {
+        plan.config.hints.max_bytes_per_target = tiny(rng) * ENTRY_BYTES;
+        plan.config.hints.max_bytes = 2 * tiny(rng) * ENTRY_BYTES;
+    }
+
+    if matches!(profile, Profile::Default | Profile::Membership) {
+        if rng.below(2) == 0 {
+            remove_pair(plan, rng);
+        }
+        if rng.below(2) == 0 {
+            cut_off_before_changes(plan, rng);
+        }
+    }
+
+    // A hint can reach an old owner after its range was copied. So hints alone are enough only while the ring stays.
+    let has_fixed_ring = plan.config.nodes > 1 && !plan.steps.iter().any(is_ring_change);
+    let suits_hints = has_fixed_ring && matches!(profile, Profile::Default | Profile::Network);
+    match rng.below(8) {
+        0 => rely_on(plan, Mechanism::ReadRepair),
+        1 => rely_on(plan, Mechanism::Repair),
+        2..=4 if suits_hints => rely_on(plan, Mechanism::Hints),
+        _ => {}
+    }
+}
+
+/// Kills two nodes in the middle of the run, and removes both in one ring change. Live nodes can only leave one by one.
+fn remove_pair(plan: &mut SeedPlan, rng: &mut Rng) {
+    let middle = plan.steps.len() / 2;
+    // A join may be refused, so only the first nodes are sure to be members.
+    let leaves = |node: &String| {
+        let mut ops = plan.steps[..middle].iter().flat_map(operations);
+        ops.any(|op| matches!(op, NemesisOp::Leave { nodes, .. } if nodes.contains(node)))
+    };
+    let mut staying: Vec<String> = first_nodes(plan).into_iter().filter(|node| !leaves(node)).collect();
+    // A plan without ring changes may damage a log in a way that would block one.
+    if staying.len() < 4 || !plan.steps.iter().any(is_ring_change) {
+        return;
+    }
+
+    let nodes = Vec::from([(); 2].map(|()| staying.remove(rng.below(staying.len() as u64) as usize)));
+    let kills = nodes.iter().map(|node| NemesisOp::Kill { node: node.clone(), power_loss: false });
+    let start: Vec<PlanStep> =
+        [NemesisOp::Heal(HealScope::All)].into_iter().chain(kills).map(PlanStep::Nemesis).collect();
+    let removal = PlanStep::Nemesis(NemesisOp::Leave { nodes, force: true });
+
+    // It is refused while there is no leader or another change runs, so it is tried again. The later steps go in first.
+    for later in [80, 40] {
+        let at = (middle + later).min(plan.steps.len());
+        plan.steps.splice(at..at, [PlanStep::Advance(ELECTION_TIME), removal.clone()]);
+    }
+    plan.steps.splice(middle..middle, start.into_iter().chain([removal]));
+}
+
+/// Cuts a node off for some requests before each ring change, so that the change begins with unequal replicas.
+fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
+    let mut members = first_nodes(plan);
+    let mut from = 0;
+    while let Some(mut change) = next_ring_change(&plan.steps, from) {
+        if members.len() > 1 {
+            let mut others = members.clone();
+            let alone = others.remove(rng.below(members.len() as u64) as usize);
+            let cut = Fault::Partition { sides: vec![vec![alone], others], is_one_way: false };
+            let start = change.saturating_sub(pick(rng, &[6, 20, 60])).max(from);
+            plan.steps.insert(change, PlanStep::Nemesis(NemesisOp::Heal(HealScope::Network)));
+            plan.steps.insert(start, PlanStep::Nemesis(NemesisOp::Fault(cut)));
+            change += 2;
+        }
+
+        for op in operations(&plan.steps[change]) {
+            match op {
+                NemesisOp::Join(node, _) => members.push(node.clone()),
+                NemesisOp::Leave { nodes, .. } => members.retain(|member| !nodes.contains(member)),
+                _ => {}
+            }
+        }
+        from = change + 1;
+    }
+}
+
+/// Turns off all mechanisms but one. Read repair cannot be turned off, so the other two go without gets.
+fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
+    plan.only = Some(only);
+    // These endings need repairs that start by themselves.
+    plan.outage = None;
+    plan.damages_all = false;
+    plan.config.agents.repair_every = LONGER_THAN_A_RUN;
+
+    let hints = &mut plan.config.hints;
+    hints.capacity = if only == Mechanism::Hints { usize::MAX } else { 0 };
+    (hints.max_bytes, hints.max_bytes_per_target, hints.ttl) = (usize::MAX, usize::MAX, LONGER_THAN_A_RUN);
+
+    plan.steps.retain(|step| {
+        operations(step).iter().all(|op| match only {
+            Mechanism::Hints => *op != NemesisOp::Repair && !defeats_hints(op),
+            Mechanism::ReadRepair => *op != NemesisOp::Repair,
+            Mechanism::Repair => true,
+        })
+    });
+
+    // The gets become puts, so that the seed keeps its number of operations.
+    let requests =
+        plan.steps.iter_mut().filter_map(|step| if let PlanStep::Request(it) = step { Some(it) } else { None });
+    for (value, PlanRequest { op, .. }) in (FIRST_UNUSED_VALUE..).zip(requests) {
+        if *op == PlanOp::Get && only != Mechanism::ReadRepair {
+            *op = PlanOp::Put(value, None);
+        }
+    }
+}
+
+/// Returns true if `op` can take a write from a replica that has confirmed it, or make a replica refuse a hint.
+fn defeats_hints(op: &NemesisOp) -> bool {
+    let moves_clock = matches!(op, NemesisOp::Fault(Fault::Skew { .. }) | NemesisOp::SkewAll(_));
+    moves_clock || op.cuts_power() || matches!(op, NemesisOp::Damage { .. } | NemesisOp::Clear)
+}
+
+fn first_nodes(plan: &SeedPlan) -> Vec<String> {
+    (1..=plan.config.nodes).map(|number| format!("node{number}")).collect()
+}
+
+/// Returns the faults and admin commands of a step.
+fn operations(step: &PlanStep) -> &[NemesisOp] {
+    match step {
+        PlanStep::Nemesis(NemesisOp::Together(ops)) => ops,
+        PlanStep::Nemesis(op) => std::slice::from_ref(op),
+        _ => &[],
+    }
+}
+
+fn is_ring_change(step: &PlanStep) -> bool {
+    operations(step).iter().any(|op| matches!(op, NemesisOp::Join(..) | NemesisOp::Leave { .. }))
+}
+
+fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
+    (from..steps.len()).find(|index| is_ring_change(&steps[*index]))
+}
+
+/// The time in which most elections are over.
+const ELECTION_TIME: Time = Time(2 * Time::SECOND.0);
+const LONGER_THAN_A_RUN: Time = Time(1_000_000 * Time::SECOND.0);
+/// A plain plan numbers its values from 1, and has at most a million.
+const FIRST_UNUSED_VALUE: u64 = 1_000_001;
