@@ -247,6 +247,9 @@ impl Cli {
             Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
                 "--seed cannot be used with --seeds, --for, --minutes or --gate"
             }
+            Some(CliCommand::Simulate(flags)) if seed.is_none() && flags.story.is_some() => {
+                "--story requires --seed: it names steps of that seed"
+            }
             Some(CliCommand::Simulate(_)) if save.is_some() && seed.is_none() => {
                 "--save requires --seed: it records a single run"
             }

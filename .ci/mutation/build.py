@@ -73,7 +73,7 @@ def content_in_copy(path, mutants):
         content += LIBRARY_END.encode()
     if path == Path("src/tools/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.
-        content, count = re.subn(rb"\bfn shrink\(\s*plan\b[^{]*\{", rb"\g<0> return plan.clone();", content)
+        content, count = re.subn(rb"\bfn shrink\(\s*plan\b[^{]*\{", rb"\g<0> return Story::of(plan);", content)
         assert count == 1, f"{path} has no `fn shrink(plan, ..)`"
     if path.parts[0] == "src" and path.suffix == ".rs" and rules.module_of(path) not in rules.SHARES:
         # The tests of other modules never run here, and take minutes to compile.

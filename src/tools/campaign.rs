@@ -17,6 +17,7 @@ pub mod plan;
 pub mod profile;
 pub mod seed_run;
 pub mod shrink;
+pub mod story;
 
 mod clients;
 mod draw;
@@ -32,7 +33,7 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, seed_run::Violation};
+use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, seed_run::Violation, story::Story};
 use crate::cluster::Cluster;
 use crate::command::numbers::grouped;
 use crate::command::render::{TextStyle, TextWriter};
@@ -64,6 +65,10 @@ pub struct CampaignFlags {
     /// Operations per seed
     #[arg(long, value_name = "N", default_value_t = DEFAULT_OPS, value_parser = value_parser!(u32).range(1..=MAX_OPS))]
     pub ops: u32,
+
+    /// Play only these steps of --seed N, as the report of a failing seed names them
+    #[arg(long, value_name = "STEPS")]
+    pub story: Option<Story>,
 
     /// Seeds to run in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
@@ -99,6 +104,8 @@ pub struct CampaignConfig {
     nodes: Option<u16>,
     /// The number of operations of a seed.
     ops: u32,
+    /// The part of the seed that is played; `None` for all of it.
+    story: Option<Story>,
     threads: usize,
     json: bool,
 }
@@ -115,10 +122,18 @@ impl CampaignConfig {
             (None, None, None) => 1..=gate.map_or(DEFAULT_SEEDS, |gate| gate.minimum().0),
         };
         let threads = flags.threads.map_or(std::thread::available_parallelism().map_or(1, NonZero::get), usize::from);
-        CampaignConfig { seeds, duration, gate, profile, nodes, ops, threads, json }
+        CampaignConfig { seeds, duration, gate, profile, nodes, ops, story: flags.story.clone(), threads, json }
     }
 
     fn plan(&self, seed: u64) -> SeedPlan {
+        let whole = self.whole_plan(seed);
+        match &self.story {
+            Some(story) => story.part_of(&whole),
+            None => whole,
+        }
+    }
+
+    fn whole_plan(&self, seed: u64) -> SeedPlan {
         SeedPlan::draw(seed, self.profile, self.nodes.map(u32::from), u64::from(self.ops))
     }
 }
@@ -191,18 +206,21 @@ fn report_failure(
     out.flush()?;
 
     let bar = ProgressBar::new_spinner().with_message("shrinking it to a smaller run with the same failure");
-    let plan = config.plan(seed);
+    let plan = config.whole_plan(seed);
     let play = |plan: &SeedPlan| {
         bar.tick();
         seed_run::play(plan)
     };
-    let small = shrink::shrink(&plan, violation, &play, &|| stop.load(Ordering::Relaxed));
+    let shrink = || shrink::shrink(&plan, violation, &play, &|| stop.load(Ordering::Relaxed));
+    let story = config.story.clone().unwrap_or_else(shrink);
+    let small = story.part_of(&plan);
     bar.finish_and_clear();
 
     // Seeds are played without a trace, for speed. The report needs one, so the small plan is played again.
     let traced = seed_run::play_with_trace(&small);
     let mut page = TextWriter::new(style);
     report::story(&mut page, style.width, [&plan, &small], &traced);
+    report::replay(&mut page, config, seed, &story);
     out.write_all(&page.into_bytes())
 }
 

@@ -36,6 +36,18 @@ fn seed_flag_runs_single_seed() {
 }
 
 #[test]
+fn story_plays_only_its_steps() {
+    let summary = |story: &str| {
+        let (code, out, said) = simulate(&format!("--seed 3 --ops 50 --profile network --format json --story {story}"));
+        assert_eq!((code, said.as_str()), (Some(0), ""));
+        parsed(out.trim_end())
+    };
+    assert_eq!(summary("nodes=3,end=999")["ops"], 0);
+    let first_steps = summary("nodes=3,end=999,0,1,2,3,4,5");
+    assert!((1..=6).contains(&first_steps["ops"].as_u64().unwrap_or(0)), "{first_steps}");
+}
+
+#[test]
 fn campaign_stops_after_duration() {
     let (code, out, _) = simulate("--for 200ms --ops 10 --format json");
     assert_eq!(code, Some(0));
@@ -55,6 +67,8 @@ fn invalid_arguments_are_rejected() {
         ("--for 1m --minutes 1", "cannot be used with"),
         ("--for 1m --seed 2", "--seed cannot be used with"),
         ("--for 10", "a duration above zero"),
+        ("--story nodes=3,end=9,4", "--story requires --seed"),
+        ("--seed 2 --story 4", "expected the story"),
         ("--nodes 0", "requires --nodes of at least 1"),
         ("--sync always", "simulate does not take --sync"),
         ("--profile nonsense", "possible values: default"),

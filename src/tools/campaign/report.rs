@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::plan::{Mechanism, PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
+use super::story::Story;
 use super::{CampaignConfig, CampaignStatus, runner::Campaign};
 use crate::cluster::{ClusterConfig, Probe};
 use crate::command::numbers::{counted, grouped, timespan};
@@ -96,9 +97,21 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
 /// Writes the violation of a failing seed, and the command that plays the seed again.
 pub(super) fn violation(page: &mut TextWriter, config: &CampaignConfig, seed: u64, violation: &Violation) {
     page.error(&violation.what);
+    page.line(&format!("to reproduce: {}", command(config, seed, config.story.as_ref())));
+}
+
+/// Writes the command that plays only the `story` of a seed.
+pub(super) fn replay(page: &mut TextWriter, config: &CampaignConfig, seed: u64, story: &Story) {
+    page.line("");
+    page.line("to play only these steps (add --save FILE.html to watch them):");
+    // A folded command could not be pasted.
+    page.row(&format!("  {}", command(config, seed, Some(story))));
+}
+
+fn command(config: &CampaignConfig, seed: u64, story: Option<&Story>) -> String {
     let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
-    let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
-    page.line(&format!("to reproduce: kvsim simulate {flags}"));
+    let story = story.map(|story| format!(" --story {story}")).unwrap_or_default();
+    format!("kvsim simulate --seed {seed} --profile {}{nodes} --ops {}{story}", config.profile.name(), config.ops)
 }
 
 /// Writes the steps that lead to a violation, and the last messages about its key before it. `plans` are the seed's own

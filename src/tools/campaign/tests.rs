@@ -17,6 +17,7 @@ fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> Camp
         gate: None,
         profile,
         ops,
+        story: None,
         threads: Some(threads),
     };
     CampaignConfig::new(&flags, None, None, true)
@@ -247,6 +248,7 @@ fn campaign_below_floor_fails() {
         duration: None,
         minutes: None,
         profile: Profile::Network,
+        story: None,
         threads: None,
     };
     let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
@@ -280,6 +282,7 @@ fn max_seed_does_not_overflow() {
             gate: None,
             profile: Profile::Network,
             ops: 10,
+            story: None,
             threads: None,
         };
         let last =
@@ -430,6 +433,7 @@ fn failure_report_matches_snapshot() {
     let settings = settings((1, 9), Profile::Network, 30, 1);
     report::violation(&mut page, &settings, 5, outcome.violation.as_ref().unwrap());
     report::story(&mut page, TextStyle::default().width, [&plan, &small], &outcome);
+    report::replay(&mut page, &settings, 5, &"nodes=3,end=4,outage,0,2,3".parse().unwrap());
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     to reproduce: kvsim simulate --seed 5 --profile network --ops 30
@@ -449,6 +453,9 @@ fn failure_report_matches_snapshot() {
 
                 node1   node3
        900 us      ├──────►│     put (sent 10 us)
+
+    to play only these steps (add --save FILE.html to watch them):
+      kvsim simulate --seed 5 --profile network --ops 30 --story nodes=3,end=4,outage,0,2,3
     ");
 }
 

@@ -25,15 +25,29 @@ fn plan() -> SeedPlan {
     plans.into_iter().find(|plan| has_kill(plan) && writes(plan) > 20).unwrap()
 }
 
+fn shrunk(plan: &SeedPlan, play: &dyn Fn(&SeedPlan) -> SeedOutcome) -> Story {
+    shrink(plan, &play(plan).violation.unwrap(), play, &|| false)
+}
+
 #[test]
 fn shrink_removes_irrelevant_steps() {
     let play = fails(|plan| has_kill(plan) && writes(plan) >= 2 && plan.config.nodes >= 3);
     let plan = plan();
-    let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
-    assert_eq!((small.steps.len(), writes(&small), small.config.nodes), (3, 2, 3));
+    let story = shrunk(&plan, &play);
+    let small = story.part_of(&plan);
+    assert_eq!((story.actions.len(), writes(&small), small.config.nodes), (3, 2, 3));
     assert_eq!(play(&small).violation.unwrap().invariant(), "KV-1");
-    let again = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
-    assert_eq!(small.steps, again.steps, "the same anywhere");
+    assert_eq!(story, shrunk(&plan, &play), "the same anywhere");
+}
+
+#[test]
+fn story_is_read_as_it_is_written() {
+    let story = Story { nodes: 3, end: 240, has_rare_branches: true, has_outage: true, actions: vec![17, 230] };
+    assert_eq!(story.to_string(), "nodes=3,end=240,rare-branches,outage,17,230");
+    assert_eq!(story.to_string().parse(), Ok(story));
+    for wrong in ["", "17,230", "nodes=0,end=1", "nodes=3", "nodes=3,end=1,x", "nodes=3,end=1,"] {
+        assert!(wrong.parse::<Story>().is_err(), "{wrong}");
+    }
 }
 
 #[test]
@@ -44,7 +58,7 @@ fn shrink_keeps_same_invariant() {
         SeedOutcome { violation: Some(violation), ..SeedOutcome::default() }
     };
     let plan = plan();
-    let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
+    let small = shrunk(&plan, &play).part_of(&plan);
     assert_eq!((writes(&small), play(&small).violation.unwrap().invariant()), (11, "KV-1"));
 }
 
@@ -52,8 +66,8 @@ fn shrink_keeps_same_invariant() {
 fn shrink_stops_when_cancelled() {
     let play = fails(|_| true);
     let plan = plan();
-    let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| true);
-    assert_eq!(small.steps, plan.steps);
+    let story = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| true);
+    assert_eq!(story.part_of(&plan).steps, plan.steps);
 }
 
 #[test]
@@ -71,10 +85,9 @@ fn shrink_stops_at_its_limit() {
 /// Shrinking continues until no single step can be removed.
 #[test]
 fn shrink_reaches_minimal_plan() {
-    let passes = |times: &[u64]| times.iter().map(|time| PlanStep::Advance(Time(*time))).collect::<Vec<_>>();
-    let (all, even): (Vec<u64>, Vec<u64>) = ((0..1_000).collect(), (0..1_000).step_by(2).collect());
-    let is_even = |step: &&PlanStep| matches!(step, PlanStep::Advance(time) if time.0 % 2 == 0);
-    let play = fails(|plan| plan.steps.iter().filter(is_even).count() == even.len());
-    let plan = SeedPlan { steps: passes(&all), ..plan() };
-    assert_eq!(shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false).steps, passes(&even));
+    let restart = |number: usize| PlanStep::Nemesis(NemesisOp::Restart(number.to_string()));
+    let even: Vec<PlanStep> = (0..100).step_by(2).map(restart).collect();
+    let play = fails(|plan| even.iter().all(|step| plan.steps.contains(step)));
+    let plan = SeedPlan { steps: (0..100).map(restart).collect(), ..plan() };
+    assert_eq!(shrunk(&plan, &play).part_of(&plan).steps, even);
 }
