@@ -315,6 +315,12 @@ impl Replica {
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
+        // A failed log could not record such a loss, and would still confirm the versions that it has.
+        if self.is_recovering()
+            && let Some(failure) = self.store.failure()
+        {
+            return Err(failure.into());
+        }
 
         let result = match origin {
             Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,

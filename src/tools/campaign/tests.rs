@@ -214,6 +214,14 @@ fn confirm_of_an_older_epoch_is_refused() {
     assert_seed_is_clean(1_113, Profile::Default);
 }
 
+/// A node with a full disk learns that its log was rolled back, and then gets a put that it has already.
+#[test]
+fn rolled_back_node_with_full_disk_confirms_nothing() {
+    for seed in [1_000_098, 2_000_168] {
+        assert_eq!(seed_run::play(&SeedPlan::draw_plain(seed, Profile::Disk, None, 300)).violation, None);
+    }
+}
+
 /// DET-1 across machines and versions: any engine change that alters a run changes these hashes.
 #[test]
 fn seed_hashes_are_pinned() {
