@@ -191,6 +191,7 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
 
     // Time resumes after the newest record, so that no version is issued twice.
     cluster.world.now = cluster.world.now.max(scan.time.plus(Time(1)));
+    cluster.world.reopened_after = Some((scan.time, scan.term));
     cluster.world.config.replicas = newest.record().copies;
     cluster.world.config.vnodes = newest.record().vnodes;
     cluster.world.topology = Arc::clone(newest);

@@ -80,6 +80,8 @@ pub(crate) struct World {
     delays: Option<Box<RequestDelays>>,
     /// The time of the newest clock record in the logs.
     pub(crate) clock_logged: Time,
+    /// The newest time and term in the logs, if the cluster was opened from them. They tell its sessions apart.
+    pub(crate) reopened_after: Option<(Time, u64)>,
 }
 
 impl World {
@@ -106,6 +108,7 @@ impl World {
             crash_rng: streams.stream("crash"),
             delays: None,
             clock_logged: Time(0),
+            reopened_after: None,
             dir,
             config,
         }

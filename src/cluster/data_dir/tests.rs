@@ -93,3 +93,22 @@ fn open_with_crashes(left: &MemoryDisk, when: &str) {
         assert_noted(&mut opened.unwrap_or_else(|error| panic!("{when}: {error}")), &when);
     }
 }
+
+/// A version above one from the future does not depend on the time, so only its counter tells two sessions apart.
+#[test]
+fn each_session_has_runs_and_counters_of_its_own() {
+    let disk = MemoryDisk::new();
+    let (mut runs, mut counters) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
+    for _ in 0..3 {
+        let config = ClusterConfig { nodes: 1, ..config() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap();
+        for _ in 0..2 {
+            cluster.advance(Time::SECOND);
+            counters.insert(cluster.put(b"key", b"value", &Default::default()).unwrap().version.counter);
+            runs.extend(cluster.world.processes().map(|(_, process)| process.node.run().0));
+            cluster.kill("node1").unwrap();
+            cluster.restart("node1").unwrap();
+        }
+    }
+    assert_eq!((runs.len(), counters.len()), (6, 6));
+}

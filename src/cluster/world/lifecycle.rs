@@ -190,6 +190,8 @@ impl World {
     /// Returns the configuration of a node that starts from its log alone.
     pub(crate) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
         let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
+        // Generations begin anew in each session. With an earlier run's random numbers, a node could repeat its versions.
+        let session = self.reopened_after.map(|(time, term)| format!(" after {} in term {term}", time.0));
         NodeConfig {
             disk: self.dir.disk_of(label),
             id,
@@ -204,8 +206,8 @@ impl World {
             newest_term: (self.nodes.len() == 1).then_some(self.elected_term),
             witness: Witness::default(),
             boot: self.dir.boot_id(label),
-            is_first: generation == 0,
-            rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),
+            is_first: generation == 0 && session.is_none(),
+            rng: self.streams.stream(&format!("start {generation} of node {}{}", id.0, session.unwrap_or_default())),
         }
     }
 
