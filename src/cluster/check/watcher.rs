@@ -323,7 +323,7 @@ pub(in crate::cluster) fn is_well(world: &World, observer: NodeId, node: NodeId)
     let is_long_ago = |since| world.has_passed(since, belief_bound(world));
     let is_running = |node| {
         let started = world.process(node).map(|process| process.started);
-        started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_healthy(node)
+        started.is_some_and(is_long_ago) && world.is_readable(node) && world.faults.is_prompt(node)
     };
     // A node that is out of the ring gets no gossip. Without a leader to end its change, it goes on running.
     let can_hear = || !is_removed(&world.topology, observer);
@@ -360,11 +360,12 @@ pub(in crate::cluster) fn electing(world: &World) -> &[NodeId] {
     if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
 }
 
-/// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
+/// Returns true if nothing was lost, delayed, started or stopped for the time `bound`. The bounds hold only for default
+/// timings.
 fn is_calm_for(world: &World, bound: Time) -> bool {
     // This runs after most events, so the conditions that are cheap and often false come first.
     let Some(since) = world.network_sound_since() else { return false };
-    if !world.has_passed(since.max(world.faults.last_disruption), bound) || !world.faults.are_off() {
+    if !world.has_passed(since.max(world.faults.last_disruption), bound) || !world.faults.delay_nothing() {
         return false;
     }
 

@@ -75,15 +75,17 @@ struct PausedInbox {
 impl Faults {
     /// Returns true if [`World::faults`] would list none. It does not allocate.
     pub(crate) fn are_off(&self) -> bool {
-        let is_network_sound = self.is_network_reliable() && self.duplicate_percent == 0.0;
-        let are_hosts_sound = self.slow.is_empty() && self.skew.is_empty() && self.disks.is_empty();
-        is_network_sound && are_hosts_sound && self.paused.is_empty() && self.kills.is_empty()
+        self.delay_nothing() && self.duplicate_percent == 0.0 && self.skew.is_empty() && self.kills.is_empty()
     }
 
-    /// Returns true if [`World::faults_of`] would list none for this node. It does not allocate.
-    pub(crate) fn is_healthy(&self, id: NodeId) -> bool {
-        let is_host_faulty = self.slow.contains_key(&id) || self.skew.contains_key(&id) || self.disks.contains_key(&id);
-        !is_host_faulty && !self.is_paused(id) && !self.kills.contains_key(&id)
+    /// Returns true if no fault loses or delays anything. Duplicates, wrong clocks and kills that are yet to come do not.
+    pub(crate) fn delay_nothing(&self) -> bool {
+        self.is_network_reliable() && self.slow.is_empty() && self.disks.is_empty() && self.paused.is_empty()
+    }
+
+    /// Like [`Faults::delay_nothing`], for the faults of one node.
+    pub(crate) fn is_prompt(&self, id: NodeId) -> bool {
+        !self.slow.contains_key(&id) && !self.disks.contains_key(&id) && !self.is_paused(id)
     }
 
     fn is_network_reliable(&self) -> bool {

@@ -58,9 +58,9 @@ pub struct ElectionChecker {
     /// The candidate of each term and voter.
     votes: BTreeMap<(u64, NodeId), NodeId>,
     leaders: BTreeMap<u64, NodeId>,
-    /// The voters that have lost their promises in a way that no program could notice.
-    amnesiacs: BTreeSet<NodeId>,
-    /// The terms in which one of those has voted twice. Such a term can have two leaders.
+    /// The votes, by term and voter, that were lost in a way that no program could notice.
+    lost: BTreeSet<(u64, NodeId)>,
+    /// The terms in which such a vote was given again. Such a term can have two leaders.
     split_terms: BTreeSet<u64>,
     /// The votes, by term and voter, that damage has taken from a voter who knows of the damage.
     forgotten: BTreeSet<(u64, NodeId)>,
@@ -95,7 +95,7 @@ impl ElectionChecker {
         if first == candidate {
             return findings;
         }
-        if self.amnesiacs.contains(&voter) {
+        if self.lost.contains(&(term, voter)) {
             // The voter cannot know of its first vote, so neither it nor a second leader is at fault.
             self.split_terms.insert(term);
         } else {
@@ -128,13 +128,14 @@ impl ElectionChecker {
     pub fn on_appointed(&mut self, dismissed: impl IntoIterator<Item = NodeId>) {
         self.leaders.clear();
         self.votes.clear();
+        self.lost.clear();
         self.forgotten.clear();
         self.dismissed.extend(dismissed);
     }
 
-    /// Notes that `voter` has lost its promises unnoticed, so it may vote again.
+    /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in which it has voted.
     pub fn on_lost(&mut self, voter: NodeId) {
-        self.amnesiacs.insert(voter);
+        self.lost.extend(self.votes.keys().filter(|(_, other)| *other == voter));
     }
 
     /// Notes that `voter` has lost its promises, and knows it.
@@ -148,7 +149,8 @@ impl ElectionChecker {
     /// Checks that a majority of `voters` has elected `leader`.
     pub fn on_elected(&mut self, leader: NodeId, term: u64, voters: &[NodeId]) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.on_leader(leader, term));
-        let may_have_voted = |voter| self.amnesiacs.contains(&voter) || self.votes.get(&(term, voter)) == Some(&leader);
+        let may_have_voted =
+            |voter| self.lost.contains(&(term, voter)) || self.votes.get(&(term, voter)) == Some(&leader);
         // The leader may never have sent its own vote.
         let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
         if term > self.first_term && votes * 2 <= voters.len() && !self.dismissed.contains(&leader) {

@@ -1,6 +1,7 @@
 //! AV-1: an operation succeeds if enough of its replicas were up, reachable and fast enough, whatever else is broken.
 //!
-//! The checker derives what must work from the injected faults, not from what nodes say.
+//! The checker derives what must work from the injected faults, not from what nodes say. An excuse ends with its fault: an
+//! operation that began during a partition must not time out if the partition ended in the first half of its time.
 //!
 //! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
 //! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
@@ -56,13 +57,23 @@ impl Checkers {
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
 
-        // The operation has failed. That is a violation only if all that it needed was in order before it began.
+        // The operation has failed. That is a violation if all that it needed was in order before it began; or, if it has
+        // used all its time, early enough for the retries.
         let impairments = &watcher.impairments;
-        let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
-        let able_since = impairments.running_since(world, coordinator).max(hindered_until);
-        let is_usable = |node: &&NodeId| impairments.usable_since(world, coordinator, **node, answer) < started;
+        let has_timed_out = world.has_passed(started, world.config.timeout);
+        let has_retried = has_timed_out && impairments.ended(&[Impairment::Degraded]) < half_time;
+        let reachable_by = if has_retried { half_time } else { started };
+
+        let is_usable = |node: &&NodeId| {
+            impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
+                && impairments.willing_since(**node, answer) < started
+        };
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
-        if able_since < started && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
+        let able_since = impairments
+            .running_since(world, coordinator)
+            .max(impairments.ended(&[Impairment::RolledBack(coordinator)]));
+        let is_able = able_since < started && impairments.ended(&[Impairment::Network]) < reachable_by;
+        if is_able && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let subject = format!("{how} {operation} that began at {} us", started.0);
@@ -87,7 +98,7 @@ impl Checkers {
 pub(super) enum Impairment {
     /// The node is down, paused or slow.
     Absent(NodeId),
-    /// Its disk is full or fails, or did so since its process started.
+    /// Its disk is full or fails, or that has stopped its log.
     Disk(NodeId),
     /// It answers no reads, because it may have lost data.
     Recovering(NodeId),
@@ -97,6 +108,8 @@ pub(super) enum Impairment {
     Cut(NodeId, NodeId),
     /// The network loses or delays so much that retries may not succeed in time.
     Network,
+    /// It loses or delays anything, so that an operation may need all its time.
+    Degraded,
     /// Gossip is lost or damaged at random.
     Gossip,
 }
@@ -120,20 +133,24 @@ impl Impairments {
         self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
     }
 
-    /// Returns the time since which the coordinator of an operation could count on `replica`.
-    fn usable_since(&self, world: &World, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
+    /// Returns the time since which the coordinator of an operation could reach `replica`.
+    fn reachable_since(&self, world: &World, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
         let reachable = self.running_since(world, replica).max(self.ended(&cuts));
-        if answer.outcome.is_err() {
-            // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
-            let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-            return reachable.max(gossip).max(self.running_since(world, coordinator)).plus(belief_bound(world));
+        if answer.outcome.is_ok() {
+            return reachable;
         }
+        // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
+        let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
+        reachable.max(gossip).max(self.running_since(world, coordinator)).plus(belief_bound(world))
+    }
 
+    /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
+    fn willing_since(&self, replica: NodeId, answer: &ClientAnswer) -> Time {
         // A delete reads first, which may use up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
-        reachable.max(recovered).max(self.ended(&[Impairment::RolledBack(replica)]))
+        recovered.max(self.ended(&[Impairment::RolledBack(replica), Impairment::Disk(replica)]))
     }
 
     fn update(&mut self, world: &World) {
@@ -144,13 +161,16 @@ impl Impairments {
                 lasting.push(impairment);
             }
         };
-        add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
+        let (loss, latency) = (network.drop.probability, network.latency());
+        let max_delay_ms = if loss > 0.0 { FAST_MS } else { TOLERATED_MS };
+        add_if(loss > MAX_LOSS || !is_within(latency, max_delay_ms), Impairment::Network);
+        add_if(loss > 0.0 || !is_within(latency, FAST_MS), Impairment::Degraded);
         add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
         for (&node, host) in world.nodes.iter() {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
-            // Healing the disk does not revive a log that has failed, so this lasts until the process ends.
-            add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
+            // Healing the disk does not revive a log that has failed, so then this lasts until the process ends.
+            add_if(world.log_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(world.is_recovering(node), Impairment::Recovering(node));
             for fault in world.faults_of(node) {
@@ -169,14 +189,18 @@ impl Impairments {
     }
 }
 
-/// Returns true if a message takes at most 5 ms on average, without a heavy tail.
-fn is_fast(latency: &Latency) -> bool {
+/// Returns true if a message takes at most `max_ms`. With an exponential tail, the mean must be at most [`FAST_MS`].
+fn is_within(latency: &Latency, max_ms: f64) -> bool {
     match latency {
-        Latency::Constant { ms } | Latency::Uniform { to: ms, .. } => *ms <= 5.0,
-        Latency::Exponential { rate } => *rate >= 0.2,
+        Latency::Constant { ms } | Latency::Uniform { to: ms, .. } => *ms <= max_ms,
+        Latency::Exponential { rate } => 1.0 / rate <= FAST_MS,
         other => *other == Latency::NETWORK,
     }
 }
 
 /// Operations must still succeed if this share of messages is lost. They try twenty times in their second.
 const MAX_LOSS: f64 = 0.1;
+/// The longest delay of a message with which that holds.
+const FAST_MS: f64 = 5.0;
+/// The longest delay if no message is lost. An operation then has time for ten round trips.
+const TOLERATED_MS: f64 = 50.0;

@@ -30,7 +30,9 @@ pub(super) struct Confirmations {
     unsynced: VecDeque<(Time, Key, Confirmation)>,
     /// True from a power loss until the node has recovered its data.
     has_lost_power: bool,
+    /// True from a damage of its disk until the node has noticed it, and is restored.
     was_damaged: bool,
+    has_noticed_damage: bool,
 }
 
 /// A version, and the epoch at which the node took it.
@@ -97,6 +99,9 @@ impl Checkers {
             if matches!(reply, Ok(Reply::Done)) {
                 if world.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
+                    if confirmations.has_noticed_damage && !world.has_lost_vote(node) {
+                        (confirmations.was_damaged, confirmations.has_noticed_damage) = (false, false);
+                    }
                 }
                 // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.
                 for known in confirmations.keys.values_mut() {
@@ -153,7 +158,7 @@ impl Checkers {
     /// Notes that the disk of a node without power was damaged.
     pub fn on_damage(&mut self, node: NodeId) {
         let Some(confirmations) = self.confirmations(node) else { return };
-        confirmations.was_damaged = true;
+        (confirmations.was_damaged, confirmations.has_noticed_damage) = (true, false);
         for known in confirmations.keys.values_mut() {
             known.due = None;
             known.synced = None;
@@ -164,6 +169,7 @@ impl Checkers {
     pub fn on_restart(&mut self, world: &World, node: NodeId, found_damage: bool) {
         let Some(confirmations) = self.confirmations(node) else { return };
         confirmations.unanswered.clear();
+        confirmations.has_noticed_damage = world.has_lost_vote(node);
 
         // Recovering is normal after a power loss that could take unsynced writes. A lost vote never is.
         let may_have_lost = confirmations.has_lost_power && world.config.sync != SyncPolicy::Always;
@@ -179,7 +185,9 @@ impl Checkers {
     pub fn on_rollback_noticed(&mut self, world: &World, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
-        if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
+        let Some(confirmations) = self.confirmations(node) else { return };
+        confirmations.has_noticed_damage = true;
+        if !confirmations.was_damaged {
             let finding =
                 Finding::new("WAL-4", &[node], "hears from another node", "that its log was rolled back", INTACT_LOG);
             self.violations.report(world, [finding]);

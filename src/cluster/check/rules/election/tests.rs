@@ -93,13 +93,17 @@ fn silently_lost_vote_may_be_recast() {
     checker.on_lost(voter);
     assert_eq!(invariants(checker.on_vote(voter, second, 1, promised(1, Some(second)))), [""; 0]);
     assert_eq!(invariants(checker.on_elected(first, 1, &[first, second, voter])), [""; 0]);
+
+    // The loss excuses no later term.
+    assert_eq!(invariants(checker.on_vote(voter, first, 2, promised(2, Some(first)))), [""; 0]);
+    assert_eq!(invariants(checker.on_vote(voter, second, 2, promised(2, Some(second)))), ["ELECT-1"]);
 }
 
 #[test]
 fn only_recast_vote_excuses_second_leader() {
     let (mut elections, voter) = (ElectionChecker::default(), NodeId(3));
-    elections.on_lost(voter);
     for candidate in [NodeId(1), NodeId(2)] {
+        elections.on_lost(voter);
         assert!(
             elections
                 .on_vote(voter, candidate, 1, VoterPromises { term: 1, vote: Some(candidate), accepted: None })
