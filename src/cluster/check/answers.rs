@@ -98,6 +98,7 @@ impl Checkers {
 
         // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
+        self.check_outcome(world, answer, client);
         self.check_available(world, node, answer, (client.started, client.epoch));
         self.check_not_hidden(world, node, answer, client.started);
         if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {

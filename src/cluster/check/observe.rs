@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Checkers;
 use super::ack_history::WriteStart;
+use super::convergence::stale_replica;
 use super::probes::Probe;
 use super::watcher::values::IncomingVersion;
 use super::watcher::{StateBefore, involves_agent};
@@ -22,6 +23,7 @@ use crate::protocol::hlc::is_from_future;
 use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::{Origin, Reply, Request};
 use crate::protocol::ring_change::ChangeOutcome;
+use crate::ring::topology::Stage;
 use crate::types::{Key, NodeId, Version};
 
 /// The checkers' notes about a running node. They end with its process.
@@ -87,12 +89,14 @@ impl Sink for Checkers {
             }
             Observation::Reported { node, event } => self.on_node_event(world, node, event),
 
-            Observation::Requested { id, client: PendingClient { coordinator, request, .. } } => {
+            Observation::Requested { id, client: client @ PendingClient { coordinator, request, .. } } => {
+                self.begin_exchange(world, id, client);
                 self.probe_coordinator(world, *coordinator, &request.key);
                 self.on_request(world, id, &request.key, request.level);
             }
             Observation::Decided { node, answer } => self.on_decided(world, node, answer),
             Observation::Answered { id, client, .. } => {
+                self.end_exchange(id);
                 self.on_answered(world, id, client.coordinator, world.now.since(client.started));
             }
 
@@ -105,6 +109,7 @@ impl Sink for Checkers {
             Observation::ProcessEnding(node) => self.before_process_end(world, node),
             Observation::ProcessEnded { node, .. } => {
                 self.processes.remove(&node);
+                self.forget_process(node);
                 self.on_faults_changed(world);
             }
             Observation::Restarted { node, log, is_unaware } => {
@@ -133,11 +138,12 @@ impl Sink for Checkers {
                 self.probe_copying(world);
                 self.on_topology_changed(world, before);
             }
-            Observation::ChangeEnded { kind, outcome: ChangeOutcome::Complete(moved), started, .. }
-                if kind.is_repair() =>
-            {
-                // Replicas must be equal only after a repair that has left out no node.
-                self.equal_since = moved.left_out.is_empty().then_some((started, world.topology.epoch()));
+            Observation::ChangeEnded { leader, kind, outcome, started } => {
+                self.check_silence(world, leader, outcome, started);
+                if let (true, ChangeOutcome::Complete(moved)) = (kind.is_repair(), outcome) {
+                    // Replicas must be equal only after a repair that has left out no node.
+                    self.equal_since = moved.left_out.is_empty().then_some((started, world.topology.epoch()));
+                }
             }
             _ => {}
         }
@@ -146,9 +152,8 @@ impl Sink for Checkers {
 
 impl Checkers {
     fn on_playing(&mut self, world: &World, event: &SimEvent) {
-        if self.watcher.is_none() {
-            return;
-        }
+        let Some(watcher) = &mut self.watcher else { return };
+        watcher.is_timer = matches!(event, SimEvent::Timer { .. });
         self.event.node = event.node();
         self.event.involves_agent = involves_agent(world, event);
 
@@ -193,6 +198,7 @@ impl Checkers {
     }
 
     fn on_receiving(&mut self, world: &World, envelope: &Envelope, is_damaged: bool) {
+        self.on_trusted(world, envelope);
         let node = envelope.to;
         match &envelope.body {
             Body::Request(request) => {
@@ -214,7 +220,8 @@ impl Checkers {
                     });
                 }
             }
-            Body::Answer(_) => {
+            Body::Answer(answer) => {
+                self.note_answer(world, envelope, answer);
                 self.on_replica_answer(world, envelope);
 
                 // The node forgets a hint once it is delivered, so the hint is copied before the node sees the answer.
@@ -256,6 +263,7 @@ impl Checkers {
     }
 
     fn on_node_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
+        self.check_event(world, node, event);
         match event {
             NodeEvent::Agent(AgentEvent::Membership(MembershipEvent::Refuted { .. })) => {
                 self.hit(Probe::SuspicionRefuted, 1)
@@ -268,6 +276,14 @@ impl Checkers {
             NodeEvent::RolledBack { .. } => self.on_rollback_noticed(world, node),
             _ => {}
         }
+    }
+
+    /// Counts the situation in which the ring change of the newest topology begins to copy.
+    fn probe_copying(&mut self, world: &World) {
+        let record = world.topology.record();
+        let (Some(_), Some((Stage::Copying, next))) = (&self.watcher, &record.change) else { return };
+        self.hit(Probe::UnequalAtCopying, u64::from(stale_replica(world, |_| true).is_some()));
+        self.hit(Probe::SeveralLeave, u64::from(next.len() + 1 < record.members.len()));
     }
 
     fn on_process_started(&mut self, world: &World, node: NodeId, newest: Version) {

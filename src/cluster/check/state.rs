@@ -235,21 +235,26 @@ fn failed_log(label: &str) -> String {
 }
 
 /// Invariants that only the watcher can check.
-const NEED_EVERY_EVENT: [(&str, &str); 8] = [
+const NEED_EVERY_EVENT: [(&str, &str); 12] = [
     ("AV-1", "an operation with enough replicas succeeds"),
+    ("AV-3", "without faults an operation is fast"),
     ("KV-2", "a replica keeps what it confirms"),
     ("KV-9", "a replica's version never decreases"),
+    ("KV-13", "an answer agrees with what the replicas said"),
     ("REP-1", "a repair never lowers a version"),
     ("WAL-4", "only faults damage a log"),
     ("WAL-6", "only faults stop a log"),
     ("HINT-1, in part", "a delivered hint has arrived"),
+    ("HINT-3", "hints are sent as soon as they can be"),
+    ("MEM-6", "gossip and its events are true"),
     ("RING, MOVE, ELECT, MEM", "these invariants also hold between checks"),
 ];
 
 /// Invariants whose check would change the cluster, or needs the histories of clients.
-const NEED_A_CAMPAIGN: [(&str, &str); 3] = [
+const NEED_A_CAMPAIGN: [(&str, &str); 4] = [
     ("KV-5", "quorum reads and writes are linearizable"),
     ("AV-2", "a healed cluster recovers by itself"),
+    ("REP-3", "a read repairs the replicas of its key"),
     ("DET-1", "the same seed gives the same run"),
 ];
 

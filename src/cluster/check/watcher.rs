@@ -2,11 +2,15 @@
 //! Tests and campaigns turn it on. Without it most of these calls return at once.
 //!
 //! This file checks the control plane: elections, gossip and topologies. Its submodules check the data, and
-//! the precondition of each message: [`votes`], [`requests`] and [`replies`].
+//! the precondition of each message: [`votes`], [`peers`], [`changes`], [`requests`], [`replies`], [`hints`] and [`operations`].
 
 mod availability;
+mod changes;
 mod durability;
+mod hints;
 mod moves;
+mod operations;
+mod peers;
 mod replies;
 mod requests;
 pub(super) mod values;
@@ -16,6 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::availability::Impairments;
 use self::durability::Confirmations;
+use self::hints::{HintTraffic, check_capacity};
+use self::operations::Exchange;
+use self::peers::PeerKnowledge;
 use self::replies::Serving;
 use self::requests::FloorHistory;
 use self::votes::{ElectionHistory, voter_sets};
@@ -30,9 +37,11 @@ use crate::api::latency::Latency;
 use crate::cluster::OPERATOR;
 use crate::cluster::world::World;
 use crate::cluster::world::event::SimEvent;
-use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
+use crate::node::NodeEvent;
+use crate::protocol::agent::{Agent, AgentEvent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope, OperationId};
+use crate::protocol::membership::MembershipEvent::{Refuted, Returned};
 use crate::protocol::membership::{MemberState, MemberView};
 use crate::protocol::message::Request;
 use crate::ring::topology::Topology;
@@ -51,7 +60,15 @@ pub(in crate::cluster) struct Watcher {
     floor_history: FloorHistory,
     /// The request of the event that is being played, until it is answered.
     serving: Option<Serving>,
-    /// The last epoch that each replica was checked to have on disk.
+    /// The messages of each operation whose client is waiting.
+    exchanges: BTreeMap<OperationId, Exchange>,
+    /// The hints that each running process has sent.
+    hint_traffic: BTreeMap<NodeId, HintTraffic>,
+    /// The knowledge of each running process about its peers.
+    peers: BTreeMap<NodeId, PeerKnowledge>,
+    /// True while the event that is being played is a timer.
+    pub is_timer: bool,
+    /// The highest epoch that each replica has confirmed.
     fenced: BTreeMap<NodeId, Epoch>,
     /// The versions that coordinators have given to writes.
     issued: BTreeSet<(Version, Key)>,
@@ -85,8 +102,19 @@ impl Checkers {
     pub fn on_send(&mut self, world: &World, envelope: &Envelope) {
         let Some(watcher) = &mut self.watcher else { return };
         let violations = &mut self.violations;
+        if let Body::Agent(message) = &envelope.body {
+            let peers = watcher.peers.entry(envelope.from).or_default();
+            violations.report(world, peers.on_sent(world, envelope.from, message, watcher.is_timer));
+        }
         match &envelope.body {
-            Body::Request(request) => violations.report(world, watcher.check_request(world, envelope, request)),
+            Body::Request(request) => {
+                violations.report(world, watcher.check_request(world, envelope, request));
+                violations.report(world, watcher.check_operation_request(world, envelope, request));
+                violations.report(
+                    world,
+                    watcher.hint_traffic.entry(envelope.from).or_default().on_sent(world, envelope, request),
+                );
+            }
             Body::Answer(answer) => violations.report(world, watcher.check_answer(world, envelope, answer)),
             Body::Agent(AgentMessage::Gossip { .. }) => {
                 violations.report(world, watcher.check_incarnation(world, envelope.from).unwrap_or_default());
@@ -97,6 +125,39 @@ impl Checkers {
             }
             // These are checked by their effect: `check_epoch`, and `on_rollback_noticed`.
             Body::Agent(AgentMessage::Fetch | AgentMessage::Topology(_)) | Body::RolledBack { .. } => {}
+        }
+    }
+
+    /// Checks a message that its receiver is about to trust.
+    pub fn on_trusted(&mut self, world: &World, envelope: &Envelope) {
+        let Some(watcher) = &mut self.watcher else { return };
+        self.violations.report(world, watcher.peers.entry(envelope.to).or_default().on_receiving(world, envelope));
+        if let Body::Answer(answer) = &envelope.body {
+            watcher.hint_traffic.entry(envelope.to).or_default().on_answer(world, envelope, answer);
+        }
+    }
+
+    /// Checks the precondition of an event that a node reports.
+    pub fn check_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
+        let Some(watcher) = &mut self.watcher else { return };
+        let finding = match event {
+            NodeEvent::Agent(event) => {
+                if let AgentEvent::Membership(Returned { node: target, .. } | Refuted { node: target, .. }) = event {
+                    watcher.hint_traffic.entry(node).or_default().on_return(*target);
+                }
+                watcher.peers.entry(node).or_default().on_event(world, node, event, watcher.is_timer)
+            }
+            NodeEvent::Hint { end: None, .. } => check_capacity(world, node),
+            _ => None,
+        };
+        self.violations.report(world, finding);
+    }
+
+    /// Forgets what a process knew that has ended.
+    pub fn forget_process(&mut self, node: NodeId) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.hint_traffic.remove(&node);
+            watcher.peers.remove(&node);
         }
     }
 
@@ -156,6 +217,9 @@ impl Checkers {
             watcher.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
             watcher.election_history.on_appointed();
         }
+        if is_new && node != OPERATOR {
+            self.violations.report(world, watcher.check_fence(world, node));
+        }
         if is_new {
             self.violations.report(world, watcher.on_stage(world, &self.acks, topology));
         }
@@ -205,6 +269,7 @@ impl Checkers {
         let Some(watcher) = &mut self.watcher else { return };
         self.violations.report(world, watcher.serving.take().and_then(Serving::check_served));
         self.violations.report(world, watcher.check_epoch(world, node));
+        self.violations.report(world, watcher.hint_traffic.entry(node).or_default().after_event(world, node));
         if !involves_agent {
             return;
         }

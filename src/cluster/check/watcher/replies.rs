@@ -8,17 +8,18 @@
 //! | `Stored` | the replica has lost no synced records | KV-3 |
 //! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
 //! | `Fenced` | the epoch is on disk | KV-2 |
-//! | a refusal for an epoch, a restart, lost data or a foreign key | its reason is true | AV-1 |
+//! | `Stored` that waits for no commit | it names the newer version in the table, if there is one | KV-10 |
+//! | any refusal | its reason is true | AV-1 |
 //!
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm.
 
 use super::Watcher;
 use crate::cluster::check::disks::epoch_on_disk;
-use crate::cluster::check::rules::{Finding, shown};
+use crate::cluster::check::rules::{Finding, shown, shown_version};
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Envelope, RequestId};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::types::{Epoch, Key, NodeId};
+use crate::types::{Epoch, ErrorCode, Key, NodeId, TokenRange, Version};
 
 /// The request that a replica is serving, and the facts that decide its answer.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub(super) struct Serving {
     is_for_other_run: bool,
     /// The key of a read.
     read: Option<Key>,
+    /// The key and the version of a put.
+    put: Option<(Key, Version)>,
     /// The invariant that any reply would violate, with the found and the expected value.
     objection: Option<(&'static str, String, String)>,
 }
@@ -66,8 +69,18 @@ impl Serving {
             Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
             _ => None,
         };
+        let put = if let Request::Put { key, entry, .. } = request { Some((key.clone(), entry.version)) } else { None };
         let request = (envelope.from, envelope.request_id);
-        Some(Serving { node, request, name: envelope.name(), epochs: (asked, own), is_for_other_run, read, objection })
+        Some(Serving {
+            node,
+            request,
+            name: envelope.name(),
+            epochs: (asked, own),
+            is_for_other_run,
+            read,
+            put,
+            objection,
+        })
     }
 
     /// Checks a request that was not refused. Its reply may still wait for a commit.
@@ -88,11 +101,31 @@ impl Serving {
             Refusal::Restarted => (self.is_for_other_run, "a restart"),
             // The check of the request has shown that its receiver is a replica.
             Refusal::NotReplica => (false, "a key of another node"),
-            // These depend on the state of the store. A false one shows only if an operation fails for it.
-            Refusal::BelowFloor { .. } | Refusal::ReadOnly | Refusal::Stopped => return None,
+            Refusal::BelowFloor { floor } => {
+                (self.is_below(world, *floor), "a version at or below a floor or a promise")
+            }
+            // A commit can give these too, so `check_answer` looks at them.
+            Refusal::ReadOnly | Refusal::Stopped => return None,
         };
         let subject = || format!("refuses '{}' of epoch {} at epoch {}", self.name, asked.0, own.0);
         (!is_true).then(|| Finding::new("AV-1", &[self.node], subject(), "no cause", reason))
+    }
+
+    /// Returns true if this is a put at or below both the `named` floor and one that the replica has.
+    fn is_below(&self, world: &World, named: Version) -> bool {
+        let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else { return false };
+        let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
+        let cleared = process.replica().topology().record().cleared_before;
+        let own = pieces.iter().map(|piece| piece.floor.max(piece.promised)).fold(cleared, Version::max);
+        *version <= own.min(named)
+    }
+
+    fn check_stored(&self, world: &World, reply: &Reply) -> Option<Finding> {
+        let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else { return None };
+        let held = world.version_at(self.node, key).filter(|held| held > version);
+        let subject = || format!("names the version that hides {version} of {}", shown(key));
+        (*newer != held)
+            .then(|| Finding::new("KV-10", &[self.node], subject(), shown_version(*newer), shown_version(held)))
     }
 
     fn check_read(&self, world: &World, reply: &Reply) -> Option<Finding> {
@@ -124,20 +157,35 @@ impl Watcher {
     ) -> Option<Finding> {
         let serving = self.serving.take_if(|it| it.node == sent.from && it.request == (sent.to, sent.request_id));
         let wrong = serving.and_then(|serving| match answer {
-            Ok(reply) => serving.check_read(world, reply).or_else(|| serving.check_served()),
+            Ok(reply) => {
+                let wrong = serving.check_read(world, reply).or_else(|| serving.check_stored(world, reply));
+                wrong.or_else(|| serving.check_served())
+            }
             Err(refusal) => serving.check_refusal(world, refusal),
         });
-        let Ok(Reply::Fenced { epoch, .. }) = answer else { return wrong };
-        wrong.or_else(|| self.check_fenced(world, sent.from, *epoch))
+        wrong.or_else(|| match answer {
+            Ok(Reply::Fenced { epoch, .. }) => self.check_fenced(world, sent.from, *epoch),
+            Err(refusal @ (Refusal::ReadOnly | Refusal::Stopped)) => check_log_refusal(world, sent.from, refusal),
+            _ => None,
+        })
     }
 
     fn check_fenced(&mut self, world: &World, node: NodeId, epoch: Epoch) -> Option<Finding> {
         // Reading a disk is slow, so each epoch is checked only once.
-        if self.fenced.insert(node, epoch) == Some(epoch) {
+        if self.fenced.get(&node) >= Some(&epoch) {
             return None;
         }
+        self.fenced.insert(node, epoch);
         let on_disk = epoch_on_disk(world, node)?;
         let found = || format!("epoch {} on its disk", on_disk.0);
         (on_disk < epoch).then(|| Finding::new("KV-2", &[node], "confirms a topology", found(), epoch.0))
     }
+}
+
+fn check_log_refusal(world: &World, node: NodeId, refusal: &Refusal) -> Option<Finding> {
+    let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
+    let failure = world.log_error(node).map(|error| error.code() == ErrorCode::DiskFull);
+    let found = failure.map_or("a sound log", describe);
+    let named = describe(matches!(refusal, Refusal::ReadOnly));
+    (found != named).then(|| Finding::new("AV-1", &[node], "refuses a request", found, named))
 }

@@ -6,7 +6,7 @@
 //! | any of a change | the sender has led the change's term, and knows no later one unless it announces a final ring | ELECT-2 |
 //! | `Put`, `Get`, `Version`, `Absorb` | the receiver takes writes of each key at that epoch | RING-6 |
 //! | `Discard` | the receiver owns neither end of a range at that epoch | MOVE-3 |
-//! | `RaiseFloor` | the owners of each range's first token were asked to promise, and are equal below it | KV-7 |
+//! | `RaiseFloor` | the owners of each range's first token were asked to promise; all owners are equal below it, and no other node has a copy | KV-7 |
 //! | `Drop`, `Absorb`, `Sync` | a repair or a clear has raised each floor in it | KV-7 |
 //!
 //! [`values`](super::values) checks the entries in a request, [`moves`](super::moves) the copies that a `Discard` drops,
@@ -161,10 +161,15 @@ impl Watcher {
         let intact =
             |owner| replica_at_epoch(world, owner, epoch).filter(|_| !is_unaware(owner) && world.is_readable(owner));
         let replica = intact(node)?;
-        owners.as_slice().iter().filter_map(|owner| intact(*owner)).find_map(|other| {
+        // The range may join several that have other owners, so all nodes are looked at.
+        world.nodes.keys().filter_map(|other| intact(*other)).find_map(|other| {
             let covered =
                 other.store().versions(&[range], None, usize::MAX).0.into_iter().filter(|(_, it)| *it <= floor);
             covered.into_iter().find_map(|(key, version)| {
+                if self.owns(other.id(), epoch, key.token()) == Some(false) {
+                    let found = format!("a copy of {} on {}, a former owner", shown(&key), world.label(other.id()));
+                    return Some(("KV-7", found, "it handed over first".to_owned()));
+                }
                 let held = world.version_at(node, &key);
                 // Without a tombstone, or a value that may have expired, the key is just as absent.
                 let is_lasting = || {

@@ -1,5 +1,6 @@
 //! Each check of the watcher gets a planted fault that it must find.
 
+mod operations;
 mod preconditions;
 
 use std::sync::Arc;
@@ -219,7 +220,7 @@ fn detects_incomplete_copy_stage() {
     cluster.observers.checkers.on_committed(&cluster.world, A, &Topology::new(record));
     let mut found = caught(&cluster);
     found.dedup();
-    assert_eq!(found, ["ELECT-1", "MOVE-2"], "no voter has accepted it either");
+    assert_eq!(found, ["ELECT-1", "MOVE-4", "MOVE-2"], "no voter has accepted it, and no owner is fenced");
 }
 
 #[test]

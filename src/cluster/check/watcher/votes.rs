@@ -267,7 +267,7 @@ pub(super) fn voter_sets(election: &Election) -> impl Iterator<Item = &[NodeId]>
 }
 
 /// Describes the lack, unless a majority of `voters` agrees.
-fn minority(voters: &[NodeId], things: &str, agrees: impl Fn(NodeId) -> bool) -> Option<Mismatch> {
+pub(super) fn minority(voters: &[NodeId], things: &str, agrees: impl Fn(NodeId) -> bool) -> Option<Mismatch> {
     let (found, all) = (voters.iter().filter(|voter| agrees(**voter)).count(), voters.len());
     (found * 2 <= all).then(|| (format!("{found} of {all} {things}"), (all / 2 + 1).to_string()))
 }

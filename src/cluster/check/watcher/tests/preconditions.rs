@@ -1,10 +1,13 @@
 //! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
 
 use super::*;
-use crate::cluster::world::observation::{Observation, Sink};
-use crate::protocol::agent::ChangeId;
+use crate::cluster::world::observation::{ChangeKind, Observation, Sink};
+use crate::protocol::agent::{ChangeId, LeaderTask};
 use crate::protocol::election::TopologyOrder;
+use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::{Origin, Refusal, Reply};
+use crate::protocol::ring_change::ChangeOutcome;
+use crate::protocol::witness::{LogClaim, LogMark};
 use crate::types::{Entry, RangeFloor};
 
 const NODES: [NodeId; 3] = [A, B, NodeId(3)];
@@ -288,4 +291,138 @@ fn duplicate_excuses_only_its_own_put() {
     let values = &mut scene.cluster.observers.checkers.values;
     assert_eq!(values.on_failed(A, FUTURE, &[B]), None);
     assert!(values.on_failed(A, Version { counter: 1, ..FUTURE }, &[B]).is_some());
+}
+
+#[test]
+fn put_is_answered_by_the_state_of_the_store() {
+    let mut scene = Scene::new();
+    let Scene { epoch, owner, .. } = scene;
+    let key = scene.key.clone();
+    let put = |version| {
+        let entry = Entry { version, value: None, expires: None };
+        Request::Put { epoch, key: key.clone(), entry, origin: Origin::Client }
+    };
+    let held = scene.cluster.world.version_at(owner, &key).unwrap();
+    let older = Version { time: Time(1), ..held };
+    for (version, answer, invariant, words) in [
+        (older, Ok(Reply::Stored { token: key.token(), newer: None }), "KV-10", "found no version"),
+        (held, Err(Refusal::BelowFloor { floor: FUTURE }), "AV-1", "at or below a floor"),
+        (held, Err(Refusal::ReadOnly), "AV-1", "found a sound log, expected a full disk"),
+        (held, Err(Refusal::Stopped), "AV-1", "found a sound log, expected a stopped log"),
+    ] {
+        scene.answer(owner, put(version), answer);
+        scene.finds(invariant, words);
+    }
+}
+
+#[test]
+fn next_stage_needs_the_fence() {
+    let mut cluster = cluster();
+    cluster.start_add_node("d", 1.0).unwrap();
+    while cluster.world.topology.stage() != Some(Stage::Copying) {
+        cluster.observers.checkers.watcher.as_mut().unwrap().fenced.clear();
+        cluster.step();
+    }
+    assert_eq!(caught(&cluster), ["MOVE-4"]);
+}
+
+#[test]
+fn silence_needs_a_fault() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, .. } = scene;
+    let (outcome, started) = (ChangeOutcome::Aborted { silent: follower }, scene.cluster.now());
+    scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
+    scene.finds("AV-2", "calls a node silent");
+
+    scene.cluster.kill(&scene.cluster.world.label(follower)).unwrap();
+    scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
+    assert_eq!(caught(&scene.cluster), [""; 0]);
+}
+
+#[test]
+fn event_about_a_peer_needs_its_cause() {
+    let mut scene = Scene::new();
+    let change = ChangeId { term: 1, number: 0 };
+    let report =
+        |scene: &mut Scene, event| scene.observe(Observation::Reported { node: A, event: &NodeEvent::Agent(event) });
+    let suspected = AgentEvent::Membership(MembershipEvent::Suspected { node: B, phi: 9.0 });
+    scene.cluster.observers.checkers.watcher.as_mut().unwrap().is_timer = true;
+    report(&mut scene, suspected);
+    for (event, invariant, words) in [
+        (AgentEvent::Membership(MembershipEvent::Died { node: B }), "MEM-2", "found it suspect for 0 us"),
+        (
+            AgentEvent::Membership(Refuted { node: B, incarnation: 2 }),
+            "MEM-6",
+            "found it down before, expected suspect",
+        ),
+        (AgentEvent::ChangeBegun { change, task: LeaderTask::HandOff(B) }, "MEM-6", "begins a hand-off"),
+        (AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(B) }, "MEM-6", "begins a restore"),
+    ] {
+        report(&mut scene, event);
+        scene.finds(invariant, words);
+    }
+}
+
+#[test]
+fn gossip_heartbeat_and_trust_need_their_causes() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    let first = LogMark { epoch: Epoch(1), sequence: 1 };
+    let fetch = envelope(follower, leader, Body::Agent(AgentMessage::Fetch));
+    scene.receive(&Envelope { log: Some(LogClaim { first, synced: first }), ..fetch });
+    scene.finds("KV-3", "found a log that ends at record 1 of epoch 1");
+
+    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
+    scene.cluster.observers.checkers.watcher.as_mut().unwrap().is_timer = true;
+    scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch) });
+    scene.finds("ELECT-3", "found 1 of 3 recent answers");
+
+    scene.cluster.world.process(A).unwrap().replica().mark_recovering().unwrap();
+    scene.send(A, B, Body::Agent(AgentMessage::Gossip { bytes: Arc::new([]), leader: None }));
+    scene.finds("MEM-6", "gossips about itself");
+}
+
+#[test]
+fn hints_keep_to_their_limits_and_leave_in_time() {
+    let mut scene = Scene::new();
+    let (epoch, key) = (scene.epoch, scene.key.clone());
+    let keeper = scene.stranger;
+    let entry = scene.cluster.world.entry_at(A, &key).flatten().unwrap();
+    let node = &mut scene.cluster.world.process_mut(keeper).unwrap().node;
+    let run = node.run();
+    node.hints_mut().keep(A, key.clone(), entry.clone(), Time::NEVER);
+    let id = node.hints().counts().created;
+    let message = |from, to, body| Envelope { request_id: RequestId::Hint { run, id }, ..envelope(from, to, body) };
+
+    let topology = Arc::clone(&scene.cluster.world.topology);
+    for (topology, words) in
+        [(scene.topology(epoch.next(), &NODES), "is told of a newer ring"), (topology, "none in flight")]
+    {
+        scene.receive(&message(A, keeper, Body::Answer(Err(Refusal::Stale { topology }))));
+        scene.cluster.observers.checkers.after_event(&scene.cluster.world, keeper, false);
+        scene.finds("HINT-3", words);
+    }
+
+    let put = Body::Request(Request::Put { epoch, key: key.clone(), entry, origin: Origin::Hint });
+    (scene.cluster.world.config.limits.hint_window, scene.cluster.world.config.hints.capacity) = (0, 0);
+    scene.observe(Observation::Sent { envelope: &message(keeper, A, put), number: 0 });
+    scene.finds("HINT-3", "found 1 in flight, expected at most 0");
+    let event = NodeEvent::Hint { target: A, key, operation: None, end: None };
+    scene.observe(Observation::Reported { node: keeper, event: &event });
+    scene.finds("HINT-3", "keeps hints: found 1, expected at most 0");
+}
+
+#[test]
+fn floor_needs_former_owners_to_hand_over() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, stranger, .. } = scene;
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
+    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    scene.cluster.world.store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    for node in NODES {
+        let promise = Request::Promise { epoch, ranges: ranges.clone(), version: FUTURE };
+        scene.receive(&envelope(leader, node, Body::Request(promise)));
+    }
+    scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.finds("KV-7", "a former owner");
 }

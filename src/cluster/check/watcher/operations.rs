@@ -1,0 +1,448 @@
+//! Compares each answer to a client with the messages of its operation (KV-13), and checks what an operation may cost (AV-3).
+//!
+//! | step | precondition | invariant |
+//! |---|---|---|
+//! | a first request | the coordinator believes that its receiver, and enough replicas, are alive | KV-6 |
+//! | a request that no answer has caused | the operation has waited for [`WIDEN_AFTER`]; if all is well, an answer is due | AV-3 |
+//! | any outcome | it has the client's key and level, and the replicas and the quorum of its epoch | KV-13 |
+//! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint; `newer` was reported | KV-13 |
+//! | found | each replica in it has answered; a repaired one was stale, and has confirmed; `existed` agrees with the read | KV-13 |
+//! | failed or indeterminate | each reason is one that the replica gave; before the deadline, some replica has refused | KV-13 |
+//! | too few replicas are alive | the coordinator's view says so | KV-6 |
+//! | any outcome, if all is well | it took at most [`MAX_LATENCY`], and asked no more replicas than it needs | AV-3 |
+
+use std::collections::BTreeSet;
+
+use super::Watcher;
+use crate::api::latency::Latency;
+use crate::cluster::check::Checkers;
+use crate::cluster::check::rules::{Finding, needed, shown, shown_version};
+use crate::cluster::world::World;
+use crate::cluster::world::clients::PendingClient;
+use crate::node::{ClientAnswer, ClientOp};
+use crate::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
+use crate::protocol::message::{Refusal, Reply, Request};
+use crate::protocol::operation::{FailureReason, MissingReplicas, NodeList, Outcome, Unavailable, WIDEN_AFTER};
+use crate::types::{Entry, Epoch, NodeId, Replicas, Time, Version};
+
+/// The messages of one operation so far.
+#[derive(Debug, Default)]
+pub(super) struct Exchange {
+    requests: Vec<(NodeId, Round, Question)>,
+    answers: Vec<(NodeId, Round, Result<Reply, Refusal>)>,
+    /// The arrival of the last answer.
+    answered_at: Time,
+    /// True if [all was well](is_all_well) at the start.
+    began_well: bool,
+    /// The coordinator's epoch at the start.
+    epoch: Epoch,
+}
+
+/// A task and its attempt. Answers count only for their own round.
+type Round = (TaskId, u8);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Question {
+    Value,
+    Version,
+    Put,
+    Topology,
+}
+
+/// What a check has found, and what it has expected.
+type Mismatch = (String, String);
+
+impl Checkers {
+    /// Begins to note the messages of an operation.
+    pub fn begin_exchange(&mut self, world: &World, id: OperationId, client: &PendingClient) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.exchanges.insert(
+                id,
+                Exchange { began_well: is_all_well(world, client), epoch: client.epoch, ..Exchange::default() },
+            );
+        }
+    }
+
+    /// Forgets the messages of an operation whose client has its answer, or has given up.
+    pub fn end_exchange(&mut self, id: OperationId) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.exchanges.remove(&id);
+        }
+    }
+
+    /// Notes an answer that a coordinator is about to handle.
+    pub fn note_answer(&mut self, world: &World, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+        if let RequestId::Task { operation, task, attempt, .. } = envelope.request_id
+            && let Some(exchange) = self.watcher.as_mut().and_then(|watcher| watcher.exchanges.get_mut(&operation))
+        {
+            exchange.answers.push((envelope.from, (task, attempt), answer.clone()));
+            exchange.answered_at = world.now;
+        }
+    }
+
+    /// Checks the answer to a client.
+    pub fn check_outcome(&mut self, world: &World, answer: &ClientAnswer, client: &PendingClient) {
+        let Some(watcher) = &self.watcher else { return };
+        let Some(exchange) = watcher.exchanges.get(&answer.operation) else { return };
+
+        let wrong_field = || match &answer.outcome {
+            Ok(Outcome::Stored { version, acks, newer }) => exchange.wrong_stored(answer, *version, acks, *newer),
+            Ok(Outcome::Found { entry, acks, repaired }) => {
+                exchange.wrong_found(answer, entry.as_ref(), acks, repaired)
+            }
+            Ok(Outcome::Failed(missing) | Outcome::Indeterminate(missing)) => {
+                exchange.wrong_missing(world, client, missing)
+            }
+            Err(_) => None,
+        };
+        let wrong =
+            watcher.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
+        let found = (wrong.map(|wrong| ("KV-13", wrong)))
+            .or_else(|| Some(("KV-6", wrong_refusal(world, answer, client)?)))
+            .or_else(|| Some(("AV-3", exchange.wrong_cost(world, answer, client)?)));
+        if let Some((invariant, (found, expected))) = found {
+            let subject = format!("answers a client about {}", shown(&client.request.key));
+            self.violations.report(world, [Finding::new(invariant, &[client.coordinator], subject, found, expected)]);
+        }
+    }
+}
+
+impl Watcher {
+    /// Notes a request of an operation, and checks that no timer has sent it without need.
+    pub(super) fn check_operation_request(
+        &mut self,
+        world: &World,
+        sent: &Envelope,
+        request: &Request,
+    ) -> Option<Finding> {
+        let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
+        let (exchange, client) = (self.exchanges.get_mut(&operation)?, world.clients.open.get(&operation)?);
+        let was_idle = exchange.requests.len() == exchange.answers.len();
+        let question = match request {
+            Request::Get { .. } => Question::Value,
+            Request::Version { .. } => Question::Version,
+            Request::Put { .. } => Question::Put,
+            _ => Question::Topology,
+        };
+        exchange.requests.push((sent.to, (task, attempt), question));
+
+        let subject = || format!("sends '{}' of {}", sent.name(), shown(&client.request.key));
+        if world.now == client.started
+            && exchange.answers.is_empty()
+            && let Some(owners) = self.moves.stable_owners(request.epoch(), client.request.key.token())
+            && let Some((found, expected)) = wrong_first_request(world, sent, client, owners)
+        {
+            return Some(Finding::new("KV-6", &[sent.from], subject(), found, expected));
+        }
+
+        let is_by_timer = world.now != client.started && world.now != exchange.answered_at;
+        if !is_by_timer || !exchange.is_well(world, client) {
+            return None;
+        }
+        let (found, expected) = match world.now.since(client.started) {
+            waited if waited < WIDEN_AFTER => {
+                (format!("a retry after {} us", waited.0), format!("none before {}", WIDEN_AFTER.0))
+            }
+            _ if was_idle => ("a wait for a timer".to_owned(), "none, since every request was answered".to_owned()),
+            _ => return None,
+        };
+        Some(Finding::new("AV-3", &[sent.from], subject(), found, expected))
+    }
+
+    fn wrong_plan(&self, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+        let request = &client.request;
+        let is_write = match request.op {
+            ClientOp::Get => false,
+            ClientOp::Put { .. } => true,
+            // A delete may fail before it writes.
+            ClientOp::Delete => answer.is_write || answer.written.is_some(),
+        };
+        if (&answer.key, answer.level, answer.is_write) != (&request.key, request.level, is_write) {
+            return mismatch("another key, level or action", "those of the request");
+        }
+
+        let (epoch, replicas) = (answer.planned.epoch, answer.planned.replicas);
+        if answer.outcome.is_err() || replicas.is_empty() || self.moves.record(epoch).is_none() {
+            return None;
+        }
+        let sets = || self.moves.write_sets(epoch, request.key.token());
+        let quorum = needed(request.level, &replicas);
+        if !sets().any(|owners| owners == replicas) {
+            mismatch("other replicas", format!("the owners at epoch {}", epoch.0))
+        } else if usize::from(answer.planned.needed).min(replicas.len()) != quorum {
+            mismatch(format!("a quorum of {}", answer.planned.needed), quorum)
+        } else {
+            None
+        }
+    }
+}
+
+impl Exchange {
+    /// Returns true if nothing has kept the operation from its shortest path.
+    fn is_well(&self, world: &World, client: &PendingClient) -> bool {
+        let is_undisturbed = world.network_sound_since().is_some_and(|since| since < client.started);
+        self.began_well
+            && is_undisturbed
+            && world.faults.last_disruption < client.started
+            && !self.has_refusal()
+            && is_all_well(world, client)
+    }
+
+    fn has_refusal(&self) -> bool {
+        self.answers.iter().any(|(.., answer)| answer.is_err())
+    }
+
+    /// Returns the last round. A delete's read may go on in the background, but its task is the earlier one.
+    fn round(&self) -> Option<Round> {
+        self.requests.iter().map(|(_, round, _)| *round).max()
+    }
+
+    /// Returns the confirmations in the rounds that `counts` accepts: each replica, and its newer version.
+    fn confirmations(&self, counts: impl Fn(Round) -> bool) -> impl Iterator<Item = (NodeId, Option<Version>)> {
+        self.answers.iter().filter_map(move |(node, round, answer)| match answer {
+            Ok(Reply::Stored { newer, .. }) if counts(*round) => Some((*node, *newer)),
+            _ => None,
+        })
+    }
+
+    /// Returns the answers to reads: each replica, and its version.
+    fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
+        self.answers.iter().filter_map(|(node, _, answer)| match answer {
+            Ok(Reply::Value { entry, .. }) => Some((*node, entry.as_ref().map(|entry| entry.version))),
+            Ok(Reply::Version { version, .. }) => Some((*node, *version)),
+            _ => None,
+        })
+    }
+
+    /// Returns the entries that replicas have sent.
+    fn entries(&self) -> impl Iterator<Item = (NodeId, &Entry)> {
+        self.answers.iter().filter_map(|(node, _, answer)| match answer {
+            Ok(Reply::Value { entry: Some(entry), .. }) => Some((*node, entry)),
+            _ => None,
+        })
+    }
+
+    fn wrong_stored(
+        &self,
+        answer: &ClientAnswer,
+        version: Version,
+        acks: &NodeList,
+        newer: Option<Version>,
+    ) -> Option<Mismatch> {
+        let written = answer.written.as_ref().map(|entry| entry.version);
+        if written != Some(version) {
+            return mismatch(shown_version(Some(version)), shown_version(written));
+        }
+
+        let last = self.round();
+        let in_last_round = || self.confirmations(|round| Some(round) == last);
+        let confirmed: NodeList = in_last_round().map(|(node, _)| node).collect();
+        if !is_subset(acks, &confirmed) || !is_subset(&answer.confirmed, &confirmed) {
+            return mismatch("a replica that has not confirmed this version", "only those that have");
+        }
+        if acks.len() < usize::from(answer.planned.needed) || !is_subset(acks, &answer.confirmed) {
+            return mismatch(
+                format!("{} confirmations", acks.len().min(answer.confirmed.len())),
+                "all that were counted",
+            );
+        }
+
+        let was_asked = |node| self.requests.iter().any(|(to, round, _)| *to == node && Some(*round) == last);
+        if answer.planned.all_replicas.as_slice().iter().any(|&node| !was_asked(node) && !answer.hinted.contains(node))
+        {
+            return mismatch("a replica without the write and without a hint", "none");
+        }
+        if answer.hinted.as_slice().iter().any(|node| acks.contains(*node)) {
+            return mismatch("a hint for a replica that has confirmed", "none");
+        }
+
+        // A version from an earlier round may still be the newest.
+        let reported = in_last_round().filter(|(node, _)| acks.contains(*node)).filter_map(|(_, newer)| newer).max();
+        let is_known =
+            newer.is_none_or(|newer| newer > version && self.confirmations(|_| true).any(|(_, it)| it == Some(newer)));
+        (newer < reported || !is_known)
+            .then(|| (format!("{} as the newer one", shown_version(newer)), shown_version(reported)))
+    }
+
+    fn wrong_found(
+        &self,
+        answer: &ClientAnswer,
+        entry: Option<&Entry>,
+        acks: &NodeList,
+        repaired: &NodeList,
+    ) -> Option<Mismatch> {
+        let version = entry.map(|entry| entry.version);
+        if !is_subset(acks, &self.versions().map(|(node, _)| node).collect()) {
+            return mismatch("a replica that has not answered", "only those that have");
+        }
+        let confirmed: NodeList = self.confirmations(|_| true).map(|(node, _)| node).collect();
+        let seen: BTreeSet<Version> = self.versions().filter_map(|(_, version)| version).collect();
+        if !is_subset(repaired, &confirmed) || answer.versions_seen > seen.len() {
+            return mismatch("a repair or a version that no replica has reported", "none");
+        }
+
+        // After a refusal, or if a replica has changed its answer, some answers no longer count.
+        let is_steady = self.versions().all(|(node, it)| self.versions().all(|other| other.0 != node || other.1 == it));
+        let is_simple = is_steady && !self.has_refusal() && self.round().is_some_and(|(_, attempt)| attempt == 0);
+        if !is_simple || self.versions().any(|(node, it)| it > version && !acks.contains(node)) {
+            return None;
+        }
+        let stale: NodeList =
+            self.versions().filter(|(node, it)| *it < version && confirmed.contains(*node)).map(|it| it.0).collect();
+        let has_sent = |node: &NodeId| self.entries().any(|(from, it)| from == *node && Some(it) == entry);
+        if !is_subset(repaired, &stale) || !is_subset(&stale, repaired) {
+            mismatch(format!("{} repaired replicas", repaired.len()), format!("the {} that were stale", stale.len()))
+        } else if entry.is_some()
+            && answer.planned.epoch == self.epoch
+            && !acks.as_slice().first().is_some_and(has_sent)
+        {
+            mismatch("another replica first", "the one that sent the value")
+        } else if entry.is_some() && answer.versions_seen == 0 {
+            mismatch("no version seen", "at least the one that it returns")
+        } else {
+            None
+        }
+    }
+
+    fn wrong_existed(&self, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+        let is_delete = matches!(client.request.op, ClientOp::Delete);
+        if answer.existed {
+            let has_value = is_delete && self.entries().any(|(_, entry)| entry.value.is_some());
+            return if has_value {
+                None
+            } else {
+                mismatch("that the key existed", "not, since no replica sent a value")
+            };
+        }
+
+        let is_on_all = |entry: &Entry| self.versions().all(|(_, version)| version == Some(entry.version));
+        let has_value =
+            self.entries().any(|(_, entry)| entry.value.is_some() && entry.expires.is_none() && is_on_all(entry));
+        let is_wrong = is_delete && answer.is_write && has_value && !self.has_refusal();
+        if is_wrong {
+            mismatch("that the key did not exist", "that it did, since all replicas had a value")
+        } else {
+            None
+        }
+    }
+
+    fn wrong_missing(&self, world: &World, client: &PendingClient, missing: &MissingReplicas) -> Option<Mismatch> {
+        let has_given = |node: NodeId, reason: FailureReason| {
+            self.answers.iter().any(|(from, _, answer)| *from == node && reason_in(answer) == Some(reason))
+        };
+        let replied: NodeList =
+            self.answers.iter().filter(|(.., answer)| answer.is_ok()).map(|(node, ..)| *node).collect();
+        let invented = missing
+            .missing
+            .iter()
+            .find(|(node, reason)| *reason != FailureReason::NoAnswer && !has_given(*node, *reason));
+        // A node that learns of its rollback ends all its operations.
+        let is_early =
+            !world.has_passed(client.started, world.config.timeout) && !world.has_lost_vote(client.coordinator);
+
+        if let Some((node, reason)) = invented {
+            mismatch(format!("the reason {reason:?} for {}", world.label(*node)), "one that the replica gave")
+        } else if !is_subset(&missing.acks, &replied) && !self.has_refusal() {
+            mismatch("a replica that has not answered", "only those that have")
+        } else if is_early && !self.answers.iter().any(|(.., answer)| reason_in(answer).is_some()) {
+            mismatch("an error before the deadline", "none, since no replica has refused")
+        } else {
+            None
+        }
+    }
+
+    fn wrong_cost(&self, world: &World, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+        if !self.is_well(world, client) {
+            return None;
+        }
+        let took = world.now.since(client.started);
+        if took > MAX_LATENCY {
+            return mismatch(
+                format!("a latency of {} us", took.0),
+                format!("at most {} while all is well", MAX_LATENCY.0),
+            );
+        }
+        // A slow read asks more replicas, and a put below a version from the future starts over.
+        if took >= WIDEN_AFTER || self.round().is_some_and(|(_, attempt)| attempt > 0) {
+            return None;
+        }
+
+        let count = |wanted| self.requests.iter().filter(|(.., question)| *question == wanted).count();
+        let asked: NodeList = self.requests.iter().filter(|it| it.2 != Question::Put).map(|(node, ..)| *node).collect();
+        let agree = self.versions().all(|(_, it)| self.versions().all(|(_, other)| other == it));
+        let (things, found, expected) = match client.request.op {
+            ClientOp::Put { .. } => ("puts", count(Question::Put), answer.planned.replicas.len()),
+            ClientOp::Get if asked.len() != usize::from(answer.planned.needed) => {
+                ("replicas asked", asked.len(), answer.planned.needed.into())
+            }
+            ClientOp::Get if agree && count(Question::Put) > 0 => ("repairs", count(Question::Put), 0),
+            ClientOp::Get if agree => ("requests for the value", count(Question::Value), 1),
+            ClientOp::Get | ClientOp::Delete => return None,
+        };
+        (found != expected).then(|| (format!("{found} {things}"), expected.to_string()))
+    }
+}
+
+/// Describes a request that goes against the coordinator's view of the `owners`.
+fn wrong_first_request(world: &World, sent: &Envelope, client: &PendingClient, owners: Replicas) -> Option<Mismatch> {
+    let is_alive = |node: NodeId| world.is_believed_alive(sent.from, node);
+    let (alive, quorum) =
+        (owners.as_slice().iter().filter(|node| is_alive(**node)).count(), needed(client.request.level, &owners));
+    if alive < quorum {
+        return mismatch(format!("{alive} live replicas in its view"), quorum);
+    }
+    // A rare branch takes live replicas for dead, and then the order among all dead ones decides.
+    if is_alive(sent.to) || world.config.rare_branches || world.config.asks_all_once {
+        return None;
+    }
+    mismatch("a replica that it believes dead", "a live one")
+}
+
+/// Describes a refusal for too few live replicas that the coordinator's own view does not support.
+fn wrong_refusal(world: &World, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+    let Err(Unavailable::TooFewAlive(set)) = answer.outcome else { return None };
+    let alive =
+        set.replicas.as_slice().iter().filter(|node| world.is_believed_alive(client.coordinator, **node)).count();
+    (alive >= usize::from(set.need))
+        .then(|| (format!("{alive} live replicas in its view"), format!("fewer than {}", set.need)))
+}
+
+/// Returns the reason for which an answer may keep its replica from counting.
+fn reason_in(answer: &Result<Reply, Refusal>) -> Option<FailureReason> {
+    match answer {
+        Err(Refusal::ReadOnly) => Some(FailureReason::ReadOnly),
+        Err(Refusal::Stopped) => Some(FailureReason::Stopped),
+        Err(Refusal::Recovering) => Some(FailureReason::Recovering),
+        // A newer version from the future counts as a refusal.
+        Err(_) | Ok(Reply::Stored { newer: Some(_), .. }) => Some(FailureReason::Refused),
+        Ok(_) => None,
+    }
+}
+
+/// Returns true if nothing is lost or delayed, the ring stands still, and the coordinator knows that the replicas are sound.
+fn is_all_well(world: &World, client: &PendingClient) -> bool {
+    let config = &world.config;
+    let is_sound = |node: &NodeId| {
+        let is_current = world.sound_replica(*node).is_some_and(|replica| replica.topology_epoch() == client.epoch);
+        is_current && world.is_readable(*node) && world.is_believed_alive(client.coordinator, *node)
+    };
+    world.faults.delay_nothing()
+        && config.latency == Latency::NETWORK
+        && !config.rare_branches
+        && !config.asks_all_once
+        && world.topology.epoch() == client.epoch
+        && world.topology.stage().is_none()
+        && world.topology.replicas(client.request.key.token()).as_slice().iter().all(is_sound)
+}
+
+fn is_subset(some: &NodeList, all: &NodeList) -> bool {
+    some.as_slice().iter().all(|node| all.contains(*node))
+}
+
+fn mismatch(found: impl ToString, expected: impl ToString) -> Option<Mismatch> {
+    Some((found.to_string(), expected.to_string()))
+}
+
+/// Twice the time of the longest operation: a delete that reads, fetches, repairs and writes, and each time waits for two
+/// syncs. It is half of the time after which a request is repeated.
+const MAX_LATENCY: Time = Time(25_000);
