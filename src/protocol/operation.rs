@@ -143,7 +143,8 @@ pub enum Outcome {
     /// `newer` version, this write is already invisible.
     Stored { version: Version, acks: NodeList, newer: Option<Version> },
     /// A quorum has answered the get. `entry` is the newest entry, which may be a tombstone. `acks` begins with the
-    /// replica that sent it. The replicas in `repaired` were found stale, and updated before the answer.
+    /// replica that sent it, unless a ring change has replaced that one. The replicas in `repaired` were found stale, and
+    /// updated before the answer.
     Found { entry: Option<Entry>, acks: NodeList, repaired: NodeList },
     /// E201. No replica has stored the put, and none will; or so many replicas refuse the get that no quorum is left.
     Failed(MissingReplicas),
