@@ -96,7 +96,7 @@ fn open_with_crashes(left: &MemoryDisk, when: &str) {
 
 /// A version above one from the future does not depend on the time, so only its counter tells two sessions apart.
 #[test]
-fn each_session_has_runs_and_counters_of_its_own() {
+fn sessions_share_no_run_or_counter() {
     let disk = MemoryDisk::new();
     let (mut runs, mut counters) = (std::collections::BTreeSet::new(), std::collections::BTreeSet::new());
     for _ in 0..3 {

@@ -42,7 +42,11 @@ impl PeerKnowledge {
             self.progress_at.insert(from, world.now);
         }
 
-        let claim = log.filter(|_| from != to)?;
+        // A node is no witness of its own log.
+        if from == to {
+            return None;
+        }
+        let claim = log?;
         let (seen_in, seen) = *self.marks.entry(from).or_insert((run, claim.synced));
         if claim.synced >= seen {
             self.marks.insert(from, (run, claim.synced));

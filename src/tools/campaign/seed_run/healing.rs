@@ -313,7 +313,10 @@ impl SeedRun<'_> {
         expected: Option<&[u8]>,
     ) -> RunResult {
         let answers = self.on_every_key(keys, &|cluster, key| cluster.start_get(key, options))?;
-        for (key, answer) in keys.iter().zip(&answers).filter(|_| is_majority) {
+        if !is_majority {
+            return Ok(());
+        }
+        for (key, answer) in keys.iter().zip(&answers) {
             let OpReport::Read(read) = answer else { unreachable!("a get ends with a read report") };
             if read.value.as_deref() != expected {
                 let subject = format!("a read of {key} just after a write");

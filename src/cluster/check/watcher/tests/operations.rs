@@ -149,7 +149,7 @@ fn operation_without_faults_is_fast_and_asks_once() {
 }
 
 #[test]
-fn fault_excuses_a_timeout_only_if_it_left_no_time_for_retries() {
+fn short_fault_excuses_no_timeout() {
     let is_excused = |fault: fn(&mut Cluster), lasts: Time| {
         let (mut cluster, mut answer) = decided(put());
         answer.outcome = failed(FailureReason::NoAnswer);

@@ -294,7 +294,7 @@ fn duplicate_excuses_only_its_own_put() {
 }
 
 #[test]
-fn put_is_answered_by_the_state_of_the_store() {
+fn put_reply_matches_the_store() {
     let mut scene = Scene::new();
     let Scene { epoch, owner, .. } = scene;
     let key = scene.key.clone();
@@ -383,7 +383,7 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
 }
 
 #[test]
-fn hints_keep_to_their_limits_and_leave_in_time() {
+fn hints_obey_limits_and_leave_promptly() {
     let mut scene = Scene::new();
     let (epoch, key) = (scene.epoch, scene.key.clone());
     let keeper = scene.stranger;
