@@ -31,6 +31,7 @@ use std::sync::Arc;
 use self::rebalance::Rebalance;
 use self::rejoin::{Rejoin, RejoinKind};
 use self::repair::Repair;
+pub(crate) use self::run::RESEND_AFTER;
 use self::run::{ChangePhase, ChangeRun};
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;
@@ -212,6 +213,11 @@ impl RingChange {
     pub fn configure(&mut self, timeout: Time, limits: Limits) {
         self.run.timeout = timeout;
         self.run.limits = limits;
+    }
+
+    /// Sets the time at which the requests of the next polls are sent. Their timeouts count from it.
+    pub fn set_time(&mut self, now: Time) {
+        self.run.now = self.run.now.max(now);
     }
 
     /// Returns the driver's next action.

@@ -280,6 +280,8 @@ impl Agent {
     /// Polls the change until it waits.
     fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
         while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active {
+            // No timer runs while a topology waits for its commit, so the change may not know how late it is.
+            machine.set_time(now);
             match machine.poll() {
                 ChangeStep::Send { to, id, request } => {
                     let receiver = runs.get(&to).copied();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::*;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Reply, Request};
-use crate::protocol::ring_change::{Change, RingChange};
+use crate::protocol::ring_change::{Change, RingChange, SILENCE_TIMEOUT};
 use crate::ring::Member;
 use crate::ring::topology::Stage;
 use crate::types::rng::Rng;
@@ -378,6 +378,32 @@ fn non_voter_abandons_unfinished_change() {
     world.with(NodeId(4), |agent, now, _, out| agent.lead(now, RingChange::resume(topology, now), out));
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
     assert!(matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))), "{:?}", world.events);
+}
+
+/// The ring is final, and only its voters are left to change. That is the task of the next leader.
+#[test]
+fn non_voter_completes_finished_change() {
+    let mut world = World::new(4);
+    let mut record = founded(4).record().clone();
+    record.voters.truncate(1);
+    let topology = Arc::new(Topology::new(record));
+    (1..=4).for_each(|node| world.start(NodeId(node), &topology));
+    world.with(NodeId(4), |agent, now, _, out| agent.lead(now, RingChange::replace_voters(topology, now), out));
+    world.until(|world| world.agents[&NodeId(4)].change().is_none());
+    let mut own = world.events.iter().filter(|(node, _)| *node == NodeId(4));
+    assert!(own.any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })), "{:?}", world.events);
+}
+
+#[test]
+fn slow_commit_shortens_no_timeout() {
+    let mut world = World::new(4);
+    let leader = world.leader();
+    let change = world.remove(leader, (1..=4).map(NodeId).find(|node| *node != leader).unwrap());
+    world.now = world.now.plus(SILENCE_TIMEOUT);
+    world.until(|world| world.is_at(leader, Stage::Fencing));
+    world.with(leader, |agent, now, _, out| agent.on_change_time(now, out));
+    world.until(|world| world.ended(change).is_some());
+    assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))), "{:?}", world.ended(change));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::ring::topology::{Topology, TopologyRecord};
 use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange};
 
 /// An unanswered request is sent again after this time.
-const RESEND_AFTER: Time = Time(100_000);
+pub const RESEND_AFTER: Time = Time(100_000);
 
 /// The step that a change is at. Each stage of a rebalance goes through several of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,6 +47,7 @@ pub struct InflightRequest {
     pub stream: Option<usize>,
     /// True if the node refused it for lack of the topology. A fence is then sent in its place, until that is answered.
     pub is_behind: bool,
+    /// [`Time::NEVER`] until the driver has taken it.
     first_sent: Time,
     last_sent: Time,
 }
@@ -123,6 +124,7 @@ impl ChangeRun {
         while let Some(id) = self.due.pop_first() {
             // The request may have been answered or withdrawn since it became due.
             let Some(sent) = self.inflight.get_mut(&id) else { continue };
+            sent.first_sent = sent.first_sent.min(self.now);
             sent.last_sent = self.now;
             let request = if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
             return Some(ChangeStep::Send { to: sent.to, id, request });
@@ -230,14 +232,14 @@ impl ChangeRun {
             request,
             stream,
             is_behind: false,
-            first_sent: self.now,
+            first_sent: Time::NEVER,
             last_sent: self.now,
         });
     }
 
     /// Queues a request again under a new id, with a fresh timeout.
     pub fn send_again(&mut self, sent: InflightRequest, is_behind: bool) {
-        self.queue(InflightRequest { is_behind, first_sent: self.now, last_sent: self.now, ..sent });
+        self.queue(InflightRequest { is_behind, first_sent: Time::NEVER, last_sent: self.now, ..sent });
     }
 
     fn queue(&mut self, request: InflightRequest) {
