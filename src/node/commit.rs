@@ -82,13 +82,16 @@ impl Node {
 
     /// Ends the running commit: writes or syncs the log, and releases the deferred effects. If the log fails, the
     /// replies become refusals. Returns `None` if no commit is running.
-    pub fn commit(&mut self, now: &Now) -> Option<CommitResult> {
+    ///
+    /// It reads the `clock` after the disk is done: the timeouts of the released messages count from then.
+    pub fn commit(&mut self, clock: impl FnOnce() -> Now) -> Option<CommitResult> {
         let mut group = self.commits.running.take()?;
         let durability = group.wanted?;
 
         // Persist before replying: no acknowledgement leaves until this returns.
         let committed = self.replica.commit(durability);
         self.update_claim();
+        let now = &clock();
 
         let mut replies = 0;
         for deferred in group.deferred.drain(..) {

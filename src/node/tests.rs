@@ -171,7 +171,7 @@ impl Net {
                 if is_quiet && node.begin_commit().is_none() {
                     break;
                 }
-                node.commit(&now);
+                node.commit(|| now);
             }
         }
     }
@@ -299,7 +299,7 @@ fn restart_never_reuses_version() {
         }
         if value == "1" {
             assert!(net.node(1).begin_commit().is_some());
-            net.node(1).commit(&now);
+            net.node(1).commit(|| now);
         } else {
             net.kill(1);
             net.start(1, Arc::clone(&topology), None);

@@ -113,7 +113,7 @@ impl World {
         }
         self.disk_work += 1;
 
-        let Some(result) = self.step_node(id, Node::commit).flatten() else { return false };
+        let Some(result) = self.step_node(id, |node, now| node.commit(|| *now)).flatten() else { return false };
         sink.observe(self, Observation::Committed { node: id, result: &result });
         true
     }

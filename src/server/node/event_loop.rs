@@ -379,7 +379,7 @@ impl NodeLoop {
                 self.send_all(&envelopes);
                 return;
             }
-            self.node.commit(&self.now());
+            self.node.commit(|| Now::new(self.clock.now(), wall_clock()));
         }
     }
 
