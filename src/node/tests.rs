@@ -1,6 +1,7 @@
 //! Tests nodes on a network that drops, delays and duplicates messages.
 
 mod clocks;
+mod guards;
 mod recovery;
 
 use std::sync::Arc;

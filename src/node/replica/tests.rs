@@ -225,3 +225,20 @@ fn damaged_replica_offers_floors_as_promises() {
     replica.mark_rolled_back().unwrap();
     assert_eq!(offered(), [(Version::ZERO, version)]);
 }
+
+#[test]
+fn absorb_skips_keys_below_the_floor() {
+    let (replica, page) = (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
+    replica.store.raise_floor(Epoch(1), &[TokenRange::ALL], version_at(5)).unwrap();
+    let Staged { reply, .. } = replica.absorb(Epoch(1), &[], &page).unwrap();
+    assert!(matches!(reply, Reply::Absorbed { arrived: 1, applied: 1, .. }), "{reply:?}");
+    assert_eq!(page.map(|(key, _)| replica.store.peek(&key).unwrap().is_some()), [false, true]);
+}
+
+#[test]
+fn stopped_log_refuses_a_page() {
+    let replica = owner();
+    replica.store.stop("node1", &std::io::Error::other("broken"));
+    let absorbed = replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 5)]);
+    assert!(matches!(absorbed, Err(Refusal::Stopped)));
+}

@@ -113,3 +113,42 @@ fn empty_page_ends_stream() {
     let empty = Reply::Versions { versions: Vec::new(), more: true };
     assert!(stream.on_reply(&request, empty, &mut TransferStats::default()).is_none());
 }
+
+/// Starts the removal of node 1 from a ring of two voters.
+fn removal() -> RingChange {
+    let mut record = Topology::empty(2, 1).next_record();
+    record.members =
+        (1..=2).map(|id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 1 }).collect();
+    record.voters = vec![NodeId(1), NodeId(2)];
+    record.next_node = NodeId(3);
+    RingChange::new(Arc::new(Topology::new(record)), Change::Remove(NodeId(1)), Time(0))
+}
+
+#[test]
+fn removal_aborts_if_no_voter_would_stay() {
+    let mut change = removal();
+    let outcome = loop {
+        match change.poll() {
+            ChangeStep::Publish(_) => change.on_published(),
+            ChangeStep::Send { to, id, request } => {
+                let condition = DataHealth { has_foreign_data: false, recovering: false, lost_vote: to == NodeId(2) };
+                change.on_reply(to, id, Ok(Reply::Fenced { epoch: request.epoch(), condition }));
+            }
+            ChangeStep::Wait => panic!("every request has its answer"),
+            ChangeStep::Done(outcome) => break outcome,
+        }
+    };
+    assert_eq!(outcome, ChangeOutcome::Aborted { silent: NodeId(2) });
+}
+
+#[test]
+fn unexpected_inputs_change_nothing() {
+    let mut change = removal();
+    assert!(matches!(change.poll(), ChangeStep::Publish(_)));
+    change.on_published();
+    let ChangeStep::Send { to, id, .. } = change.poll() else { panic!("a fence follows") };
+
+    change.on_published();
+    change.on_reply(NodeId(9), id, Ok(Reply::Done));
+    assert!(change.awaits(to, id));
+}

@@ -1,0 +1,167 @@
+//! Guards that campaigns do not reach: they refuse inputs that the simulator never gives, or serve only live nodes.
+
+use super::*;
+use crate::protocol::agent::AgentMessage;
+use crate::protocol::message::Refusal;
+use crate::types::{ErrorCode, MAX_NODES};
+
+/// Long enough for gossip to report a death.
+const DETECTION: Time = Time(10 * Time::SECOND.0);
+
+fn topology_of(members: u32) -> Topology {
+    let mut record = Topology::empty(3, 1).record().clone();
+    record.members = (1..=members).map(|id| Member { vnodes: 1, ..member(id) }).collect();
+    Topology::new(record)
+}
+
+fn message(from: u32, to: u32, request_id: RequestId, body: Body) -> Envelope {
+    Envelope { from: NodeId(from), run: RunId(0), log: None, future: None, to: NodeId(to), request_id, body }
+}
+
+#[test]
+fn joiner_needs_new_name_and_room() {
+    assert_eq!(admission(&topology_of(2), "NODE2", 1).err(), Some(Rejection::NameTaken(NodeId(2))));
+    assert_eq!(admission(&topology_of(MAX_NODES as u32), "new", 1).err(), Some(Rejection::RingFull));
+    assert!(admission(&topology_of(MAX_NODES as u32 - 1), "new", 1).is_ok());
+}
+
+#[test]
+fn removal_of_silent_node_needs_force() {
+    let remove = |leaver: MemberHealth, forced| {
+        let health = |node| if node == NodeId(2) { leaver } else { MemberHealth::UP };
+        removal(&topology_of(3), &[NodeId(2)].into(), forced, &health, || 0).err()
+    };
+    let suspect = MemberHealth { is_suspect: true, ..MemberHealth::UP };
+    let down = MemberHealth { is_up: false, ..MemberHealth::UP };
+    assert_eq!(remove(suspect, true), Some(Rejection::Suspect(NodeId(2))));
+    assert_eq!(remove(down, false), Some(Rejection::Down(NodeId(2))));
+    assert_eq!(remove(down, true), None);
+}
+
+#[test]
+fn appointment_needs_a_survivor_with_vote() {
+    let health = |_| MemberHealth { has_lost_vote: true, ..MemberHealth::UP };
+    let rejection = appointment(&topology_of(2), &[NodeId(2)].into(), &health).err();
+    assert_eq!(rejection, Some(Rejection::NoVoterStays(vec![NodeId(1)])));
+}
+
+#[test]
+fn voters_are_appointed_only_without_majority() {
+    let mut net = Net::of(3, 1);
+    let mut appoint = |dead: &[u32], leavers: &[u32]| {
+        dead.iter().for_each(|node| net.kill(*node));
+        net.advance(DETECTION);
+        let now = net.now();
+        let result = net.node(1).appoint_voters(&now, &leavers.iter().copied().map(NodeId).collect());
+        result.map(|()| net.node(1).replica().topology().record().voters.len())
+    };
+    assert_eq!(appoint(&[3], &[3]), Ok(3));
+    assert_eq!(appoint(&[2], &[1]), Ok(3), "a live node leaves without force");
+    assert!(matches!(appoint(&[], &[3]), Err(Rejection::SurvivorDown { node: NodeId(2), .. })));
+    assert_eq!(appoint(&[], &[2, 3]), Ok(1));
+}
+
+#[test]
+fn second_change_is_rejected() {
+    let mut net = Net::of(3, 1);
+    let (now, leader) = (net.now(), net.leader());
+    net.node(leader).change_ring(&now, Change::Repair).unwrap();
+    assert!(matches!(net.node(leader).change_ring(&now, Change::Repair), Err(Rejection::ChangeInProgress { .. })));
+}
+
+#[test]
+fn message_for_another_node_is_ignored() {
+    let mut net = Net::of(3, 1);
+    let now = net.now();
+    let mut answers = |to| {
+        net.node(1).receive(&now, message(2, to, RequestId::Agent, Body::Agent(AgentMessage::Fetch)));
+        take_messages(net.node(1)).len()
+    };
+    assert_eq!([answers(3), answers(1)], [0, 1]);
+}
+
+#[test]
+fn removed_node_only_learns_the_ring() {
+    let mut net = Net::of(3, 1);
+    let now = net.now();
+    let newer = Arc::new(Topology::new(net.node(1).replica().topology().next_record()));
+    let epoch = newer.epoch();
+    for sent in [AgentMessage::Topology(newer), AgentMessage::Fetch] {
+        net.node(1).turn_away(&now, message(9, 1, RequestId::Agent, Body::Agent(sent)));
+    }
+    let answers = take_messages(net.node(1));
+    let [Envelope { to: NodeId(9), body: Body::Agent(AgentMessage::Topology(told)), .. }] = &answers[..] else {
+        panic!("{answers:?}")
+    };
+    assert!(told.epoch() < epoch && net.node(1).replica().topology_epoch() < epoch);
+}
+
+#[test]
+fn only_its_target_ends_a_hint() {
+    let mut net = Net::of(3, 1);
+    let (now, (key, entry)) = (net.now(), net.apple());
+    let node = net.node(1);
+    node.keep_hint(&now, OperationId(1), NodeId(2), key.clone(), entry);
+    let id = node.hints().counts().created;
+    let mut is_kept_after = |from, answer: Result<Reply, Refusal>| {
+        node.receive(&now, message(from, 1, RequestId::Hint { run: node.run(), id }, Body::Answer(answer)));
+        node.hints().kept(id).is_some()
+    };
+    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None });
+    assert!(is_kept_after(3, stored(&key)));
+    assert!(is_kept_after(2, stored(&Key::new("pear").unwrap())));
+    assert!(!is_kept_after(2, stored(&key)));
+}
+
+#[test]
+fn saved_mark_shows_rollback_at_opening() {
+    let mut net = Net::of(3, 1);
+    let backup = net.disks[&NodeId(2)].after_kill();
+    assert!(net.put(1, "apple", "1", Level::All));
+    net.advance(Time::SECOND);
+    let witness = net.node(2).witness();
+
+    let config = net.config(2, Arc::new(backup), Arc::new(Topology::empty(3, 16)));
+    let config = NodeConfig { witness, is_first: false, ..config };
+    let (node, recovered) = Node::open(config, &net.now(), &mut TopologyCache::default()).unwrap();
+    assert!(recovered.is_rolled_back);
+    assert_eq!(node.outage(), Some(NodeOutage::RolledBack));
+}
+
+#[test]
+fn node_outside_the_ring_names_its_outage() {
+    let mut net = Net::of(3, 1);
+    net.start(4, Arc::new(Topology::empty(3, 16)), Some(1));
+    assert_eq!([net.node(3).outage(), net.node(4).outage()], [None, Some(NodeOutage::Joining)]);
+
+    let (now, mut record) = (net.now(), net.node(3).replica().topology().next_record());
+    record.members.pop();
+    record.voters.pop();
+    net.node(3).adopt(&now, &Arc::new(Topology::new(record)));
+    assert_eq!(net.node(3).outage(), Some(NodeOutage::Removed));
+    assert_eq!(NodeOutage::Removed.code(), ErrorCode::Unavailable);
+}
+
+#[test]
+fn scan_asks_again_after_an_empty_page() {
+    let mut scan = MergedScan::new(1);
+    scan.add_page(Vec::new(), true);
+    assert_eq!(scan.needs_page_of(), Some(0));
+    scan.add_page(Vec::new(), false);
+    assert_eq!(scan.needs_page_of(), None);
+}
+
+#[test]
+fn commit_reads_the_clock_after_the_disk() {
+    let mut net = Net::of(1, 1);
+    let (now, disk) = (net.now(), Arc::clone(&net.process_disks[&NodeId(1)]));
+    net.node(1).note_clock(now.wall);
+    net.node(1).begin_commit().unwrap();
+    let before = disk.steps();
+    let mut at_reading = before;
+    net.node(1).commit(|| {
+        at_reading = disk.steps();
+        now
+    });
+    assert!(at_reading > before);
+}
