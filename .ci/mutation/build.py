@@ -16,7 +16,8 @@ COPY = FOLDER / "copy"
 # Lists the mutants that do not compile. Trying them again would touch the copy, and cost a build in every run.
 DROPPED = FOLDER / "dropped"
 SOURCES = ["Cargo.*", "README.md", "benches/**/*", "examples/**/*", "src/**/*", "tests/**/*"]
-# The tests of `protocol::ring_change` need replicas, so they lie in tests/. In the copy they are unit tests.
+# The tests of `protocol::ring_change` need replicas, and those of the library's calls need only its public items. So they
+# lie in tests/. In the copy they are unit tests.
 LIBRARY_END = """
 mod mutant;
 #[cfg(test)]
@@ -24,6 +25,14 @@ extern crate self as kvsim;
 #[cfg(test)]
 #[path = "../tests/cluster/ring_change.rs"]
 mod ring_change;
+#[cfg(test)]
+#[path = "../tests/embedded"]
+mod library {
+    mod api;
+    mod directory;
+    mod iteration;
+    mod updates;
+}
 """
 
 

@@ -10,6 +10,8 @@ from pathlib import Path
 from build import COPY, FOLDER
 
 PROFILES = ["default", "network", "disk", "membership", "skew", "beyond-budget"]
+# The modules that build.py adds to the copy.
+MODULE_OF_TESTS = {"ring_change": "protocol", "library": "embedded"}
 SEEDS_PER_PROFILE = 50
 OPS_PER_SEED = 1000
 MAX_MEMORY_BYTES = 3 << 30
@@ -60,8 +62,14 @@ def seeds(program):
 def unit_tests(program):
     listing = subprocess.check_output([program, "--list", "--format=terse"], text=True)
     names = [line.removesuffix(": test") for line in listing.splitlines()]
-    modules = [name.replace("ring::topology", "topology").split("::")[0].replace("ring_change", "protocol") for name in names]
-    return [Trial(name, [program, "--exact", name], module) for name, module in zip(names, modules)]
+    modules = [name.replace("ring::topology", "topology").split("::")[0] for name in names]
+    modules = [MODULE_OF_TESTS.get(module, module) for module in modules]
+    return [Trial(name, [program, "--exact", name, *flags(module)], module) for name, module in zip(names, modules)]
+
+
+def flags(module):
+    """No seed reaches the embedded store, so its long crash tests run too."""
+    return ["--include-ignored"] if module == "embedded" else []
 
 
 def run(command, variables, max_cpu_seconds):

@@ -372,3 +372,17 @@ fn server_from_backup_is_rebuilt() {
     assert!(fs::read(&log).unwrap().windows(3).any(|bytes| bytes == b"new"));
     assert!(open(directory.path()).recovery_notes().is_empty());
 }
+
+#[test]
+fn backup_of_open_store_is_detected() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("b/00000000000000000001.wal");
+    let store = open(directory.path());
+    ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
+    let backup = fs::read(&log).unwrap();
+    store.set("apple", "red").unwrap();
+    drop(store);
+    fs::write(&log, backup).unwrap();
+    let notes = open(directory.path()).recovery_notes().to_vec();
+    assert!(notes.iter().any(|note| note.contains("b: its log was rolled back")), "{notes:?}");
+}

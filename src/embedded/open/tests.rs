@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::embedded::KeyValueStore;
-use crate::ring::topology::TopologyRecord;
+use crate::ring::topology::{Stage, TopologyRecord};
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
 use crate::types::testing::wait_until;
@@ -627,4 +627,47 @@ fn emptied_directories_count_as_missing_logs() {
     }
     let error = open_directory(Arc::new(disk)).unwrap_err();
     assert!(matches!(error, Error::Storage(StorageError::AllLogsGone { .. })), "{error}");
+}
+
+#[test]
+fn store_without_syncs_notes_no_close() {
+    let disk = MemoryDisk::new();
+    come_and_go(Arc::new(disk.clone())).unwrap();
+    assert!(!disk.list("").unwrap().iter().any(|name| name == "_CLOSED"));
+}
+
+/// A power loss has taken the first topology from the log of the joiner. That log is no lost one.
+#[test]
+fn joiner_needs_no_topology_in_its_log() {
+    let disk = MemoryDisk::new();
+    let store = store_on(Arc::new(disk.clone()), SyncPolicy::Always);
+    store.add_server("a").unwrap();
+    store.set("apple", "red").unwrap();
+    let mut record = store.inner().topology().next_record();
+    let joiner = Member { id: record.next_node, label: "b".into(), vnodes: 8 };
+    record.next_node = NodeId(joiner.id.0 + 1);
+    record.change = Some((Stage::Fencing, record.members.iter().chain([&joiner]).cloned().collect()));
+    store.inner().driver.fence(&Arc::new(Topology::new(record))).unwrap();
+    drop(store);
+    let without_ring = StoreInner::new(options(SyncPolicy::Always), Arc::new(disk.clone()), None);
+    without_ring.open_joiner(&joiner).unwrap().store().sync().unwrap();
+
+    let store = reopen(Arc::new(disk), SyncPolicy::Always).unwrap();
+    assert_eq!(store.servers(), ["a", "b"]);
+    assert_eq!(holders(&store, "apple").len(), 2);
+}
+
+#[test]
+fn joiner_with_failed_log_is_removed() {
+    let disk = MemoryDisk::new();
+    let store = store_on(Arc::new(disk.clone()), SyncPolicy::Always);
+    store.add_server("a").unwrap();
+    let joiner = store.inner().topology().record().next_node;
+    let mut break_log = |_, _: &_| {
+        if let Some(replica) = store.inner().driver.nodes().get(joiner) {
+            replica.store().stop("b", &std::io::Error::other("broken"));
+        }
+    };
+    assert!(store.join("b", 1.0, &mut break_log).is_err());
+    assert_eq!(disk.list("").unwrap(), ["a/"]);
 }
