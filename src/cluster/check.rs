@@ -39,8 +39,11 @@ use crate::types::{Epoch, NodeId, Time};
 pub(in crate::cluster) struct Checkers {
     /// The start and the epoch of the last repair that reached every node.
     equal_since: Option<(Time, Epoch)>,
-    /// The last time that a replica got a write from a client or a hint. Replicas may differ after that.
+    /// The last time that a replica got a write from a client or a hint. Replicas may differ after that. While the
+    /// watcher is on, it keeps this time for each key instead.
     last_put: Time,
+    /// The time at which no version is ahead any more because of a clear from the future.
+    clear_outlived: Time,
     pub acks: AckHistory,
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,

@@ -52,6 +52,11 @@ impl Cluster {
         self.observers.checkers.watch(&self.world, on);
     }
 
+    /// See [`Checkers::linearizable_since`](super::check::Checkers::linearizable_since).
+    pub(crate) fn linearizable_since(&self) -> Time {
+        self.observers.checkers.linearizable_since(&self.world)
+    }
+
     /// Returns the first violation that was found as it happened, with its time.
     pub fn first_violation(&self) -> Option<&(Time, String)> {
         self.observers.checkers.violations.0.first()

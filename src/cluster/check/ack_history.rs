@@ -56,6 +56,8 @@ pub(in crate::cluster) struct UnsyncedLoss {
     pub quorum: usize,
     /// True if the key had one replica then, and this node was it.
     pub was_only_replica: bool,
+    /// True if the node has started without noticing this loss.
+    pub is_unaware: bool,
 }
 
 /// The history of one key.
@@ -382,17 +384,17 @@ impl AckHistory {
     }
 
     /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
-    /// had then, or from a node that is `unaware` of its loss.
+    /// had then, or from a node that was unaware of that loss.
     ///
     /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
     /// than `newest` they are no longer known, so all count.
-    pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version, unaware: impl Holds) -> bool {
+    pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed.contains(node);
         let mut nodes = BTreeSet::new();
         for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
             // One node can lose a version several times, and counts once.
             nodes.insert(loss.node);
-            if nodes.len() >= loss.quorum || unaware(loss.node) {
+            if nodes.len() >= loss.quorum || loss.is_unaware {
                 return true;
             }
         }

@@ -3,13 +3,15 @@
 use super::Checkers;
 use super::ack_history::AckedWrite;
 use super::probes::Probe;
+use super::rules::{Finding, shown};
 use crate::api::Error;
 use crate::cluster::world::World;
 use crate::node::{ClientAnswer, ClientOp};
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
+use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Reply;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Key, NodeId};
+use crate::types::{Entry, Key, NodeId, Time};
 
 impl Checkers {
     /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
@@ -36,6 +38,12 @@ impl Checkers {
         replicas: NodeList,
     ) {
         self.check_new_version(world, node, key, entry.version);
+
+        // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a reopening.
+        let cleared = world.topology.record().cleared_before.time;
+        if cleared > world.now {
+            self.clear_outlived = cleared.plus(MAX_AHEAD);
+        }
 
         // The history trusts the node for the version only: the value comes from the client.
         let (value, expires) = match world.clients.open.get(&id).map(|client| &client.request.op) {
@@ -106,6 +114,11 @@ impl Checkers {
         }
     }
 
+    /// Returns the time from which skews no longer disturb the order of versions.
+    pub(super) fn versions_right_since(&self, world: &World) -> Time {
+        world.faults.clocks_right_since().max(self.clear_outlived)
+    }
+
     /// Enters an acknowledged or indeterminate write in the ack history.
     fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
         let Some(entry) = &answer.written else { return };
@@ -121,7 +134,15 @@ impl Checkers {
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
                 let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
                 write.guarantee = Some((answer.planned.epoch, answer.level));
+                let has_right_clocks = self.versions_right_since(world) <= start.at;
+                let lost_before = self.acks.lost_to_skew.count;
                 self.acks.on_stored(key, write, start, *newer, now);
+                if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
+                    let subject = format!("acknowledges version {} of {}", entry.version, shown(key));
+                    let expected = "none, since the clocks are right";
+                    let finding = Finding::new("KV-10", &[node], subject, "an earlier write that hides it", expected);
+                    self.violations.report(world, [finding]);
+                }
             }
             Ok(Outcome::Indeterminate(_)) => self.acks.on_indeterminate(key, entry, &start, now),
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}

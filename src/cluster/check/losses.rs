@@ -14,8 +14,9 @@ use crate::cluster::world::World;
 use crate::cluster::world::observation::Crash;
 use crate::ring::RangeMove;
 use crate::ring::topology::{Stage, Topology};
+use crate::storage::log::SyncPolicy;
 use crate::storage::store::Lookup;
-use crate::types::{Key, Level, NodeId, Version};
+use crate::types::{Key, Level, NodeId, Time, Version};
 
 impl Checkers {
     /// Notes what a node holds, if its disk is about to lose some of it.
@@ -24,7 +25,26 @@ impl Checkers {
         if crash != Crash::Kill {
             let held = self.versions_and_floors_at(world, node);
             self.acks.held_at_power_loss.insert(node, (Arc::clone(&world.topology), held));
+            if world.config.sync != SyncPolicy::Always {
+                self.on_possible_loss(world);
+            }
         }
+    }
+
+    fn on_possible_loss(&mut self, world: &World) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.last_loss = world.now;
+        }
+    }
+
+    /// KV-5: returns the time since which quorum operations must be linearizable, if they leave older writes aside.
+    /// Returns [`Time::NEVER`] while a fault suspends that promise, and without the watcher.
+    pub fn linearizable_since(&self, world: &World) -> Time {
+        let Some(watcher) = &self.watcher else { return Time::NEVER };
+        if world.nodes.keys().any(|node| watcher.is_damaged(*node)) || may_remove_writes(world, &world.topology) {
+            return Time::NEVER;
+        }
+        watcher.last_loss.max(world.topology.record().cleared_before.time).max(self.versions_right_since(world))
     }
 
     /// Notes what a restarted node has lost to a power loss or a corrupt disk.
@@ -43,7 +63,7 @@ impl Checkers {
             let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
             let quorum = asked(Level::Quorum, topology.replicas(key.token()));
             let was_only_replica = quorum == 1 && topology.is_replica(node, key.token());
-            self.acks.on_power_loss(key, UnsyncedLoss { node, had, kept, quorum, was_only_replica });
+            self.acks.on_power_loss(key, UnsyncedLoss { node, had, kept, quorum, was_only_replica, is_unaware });
         }
     }
 
@@ -78,6 +98,9 @@ impl Checkers {
 
     pub(super) fn before_removal(&mut self, world: &World, node: NodeId) {
         self.acks.held_at_power_loss.remove(&node);
+        if self.watcher.as_ref().is_some_and(|watcher| watcher.is_damaged(node)) {
+            self.on_possible_loss(world);
+        }
         if node >= world.topology.record().next_node {
             // It never became a member, so the next joiner gets its id.
             self.keep_incarnation(world, node);
@@ -98,6 +121,9 @@ impl Checkers {
     pub(super) fn on_topology_changed(&mut self, world: &World, before: &Topology) {
         // A clearing takes effect even if the operator was told that it failed.
         self.acks.on_cleared(world.topology.record().cleared_before);
+        if may_remove_writes(world, before) || before.record().cleared_before < world.topology.record().cleared_before {
+            self.on_possible_loss(world);
+        }
         if world.topology.nodes().is_empty() {
             self.acks.on_emptied(world.latest_clock());
         }
@@ -121,6 +147,12 @@ impl Checkers {
         lost.sort_unstable();
         lost
     }
+}
+
+/// Returns true if `topology` removes nodes by force that may have all durable copies of an acknowledged write.
+fn may_remove_writes(world: &World, topology: &Topology) -> bool {
+    let tolerated = usize::from(world.config.sync == SyncPolicy::Always);
+    topology.record().dead.len() > tolerated
 }
 
 /// Returns the moving range that contains `key`.

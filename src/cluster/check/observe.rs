@@ -154,6 +154,9 @@ impl Checkers {
     fn on_playing(&mut self, world: &World, event: &SimEvent) {
         let Some(watcher) = &mut self.watcher else { return };
         watcher.is_timer = matches!(event, SimEvent::Timer { .. });
+        if let SimEvent::Timer { node, .. } = *event {
+            self.violations.report(world, watcher.check_timer(world, node));
+        }
         self.event.node = event.node();
         self.event.involves_agent = involves_agent(world, event);
 
@@ -203,8 +206,11 @@ impl Checkers {
         match &envelope.body {
             Body::Request(request) => {
                 match request {
-                    Request::Put { origin: Origin::Client | Origin::Hint | Origin::Unconfirmed, .. } => {
-                        self.last_put = world.now
+                    Request::Put { key, origin: Origin::Client | Origin::Hint | Origin::Unconfirmed, .. } => {
+                        match &mut self.watcher {
+                            Some(watcher) => _ = watcher.last_puts.insert(key.clone(), world.now),
+                            None => self.last_put = world.now,
+                        }
                     }
                     Request::Get { .. } => self.event.reader = Some(node),
                     _ => {}

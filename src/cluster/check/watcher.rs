@@ -2,7 +2,8 @@
 //! Tests and campaigns turn it on. Without it most of these calls return at once.
 //!
 //! This file checks the control plane: elections, gossip and topologies. Its submodules check the data, and
-//! the precondition of each message: [`votes`], [`peers`], [`changes`], [`requests`], [`replies`], [`hints`] and [`operations`].
+//! the precondition of each message: [`votes`], [`peers`], [`changes`], [`requests`], [`replies`], [`transfers`],
+//! [`hints`] and [`operations`].
 
 mod availability;
 mod changes;
@@ -13,18 +14,21 @@ mod operations;
 mod peers;
 mod replies;
 mod requests;
+mod transfers;
 pub(super) mod values;
 mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::availability::Impairments;
+use self::changes::ChangeTraffic;
 use self::durability::Confirmations;
 use self::hints::{HintTraffic, check_capacity};
 use self::operations::Exchange;
 use self::peers::PeerKnowledge;
 use self::replies::Serving;
 use self::requests::FloorHistory;
+use self::transfers::Transfer;
 use self::votes::{ElectionHistory, voter_sets};
 use super::Checkers;
 use super::disks::{incarnation_on_disk, promises_on_disk};
@@ -40,7 +44,7 @@ use crate::cluster::world::event::SimEvent;
 use crate::node::NodeEvent;
 use crate::protocol::agent::{Agent, AgentEvent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
-use crate::protocol::envelope::{Body, Envelope, OperationId};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::membership::MembershipEvent::{Refuted, Returned};
 use crate::protocol::membership::{MemberState, MemberView};
 use crate::protocol::message::Request;
@@ -60,8 +64,18 @@ pub(in crate::cluster) struct Watcher {
     floor_history: FloorHistory,
     /// The request of the event that is being played, until it is answered.
     serving: Option<Serving>,
+    /// The requests of leaders that each running process has yet to answer.
+    transfers: BTreeMap<NodeId, Vec<Transfer>>,
+    /// The timers of each node that came a microsecond after each other: the time of the last, and their number.
+    timer_bursts: BTreeMap<NodeId, (Time, u32)>,
+    /// The last time at which a replica got a write of each key from a client or a hint.
+    pub last_puts: BTreeMap<Key, Time>,
+    /// The last time at which a fault or a command may have taken acknowledged writes.
+    pub last_loss: Time,
     /// The messages of each operation whose client is waiting.
     exchanges: BTreeMap<OperationId, Exchange>,
+    /// The requests of the change that each running process has led last.
+    change_traffic: BTreeMap<NodeId, ChangeTraffic>,
     /// The hints that each running process has sent.
     hint_traffic: BTreeMap<NodeId, HintTraffic>,
     /// The knowledge of each running process about its peers.
@@ -106,16 +120,24 @@ impl Checkers {
             let peers = watcher.peers.entry(envelope.from).or_default();
             violations.report(world, peers.on_sent(world, envelope.from, message, watcher.is_timer));
         }
+        if matches!(envelope.request_id, RequestId::Change { .. }) {
+            violations.report(world, check_frame(envelope));
+        }
         match &envelope.body {
             Body::Request(request) => {
                 violations.report(world, watcher.check_request(world, envelope, request));
+                violations
+                    .report(world, watcher.change_traffic.entry(envelope.from).or_default().on_sent(world, envelope));
                 violations.report(world, watcher.check_operation_request(world, envelope, request));
                 violations.report(
                     world,
                     watcher.hint_traffic.entry(envelope.from).or_default().on_sent(world, envelope, request),
                 );
             }
-            Body::Answer(answer) => violations.report(world, watcher.check_answer(world, envelope, answer)),
+            Body::Answer(answer) => {
+                violations.report(world, watcher.check_answer(world, envelope, answer));
+                violations.report(world, watcher.check_transfer(world, envelope, answer));
+            }
             Body::Agent(AgentMessage::Gossip { .. }) => {
                 violations.report(world, watcher.check_incarnation(world, envelope.from).unwrap_or_default());
             }
@@ -134,6 +156,7 @@ impl Checkers {
         self.violations.report(world, watcher.peers.entry(envelope.to).or_default().on_receiving(world, envelope));
         if let Body::Answer(answer) = &envelope.body {
             watcher.hint_traffic.entry(envelope.to).or_default().on_answer(world, envelope, answer);
+            watcher.change_traffic.entry(envelope.to).or_default().on_answer(world, envelope, answer);
         }
     }
 
@@ -141,6 +164,9 @@ impl Checkers {
     pub fn check_event(&mut self, world: &World, node: NodeId, event: &NodeEvent) {
         let Some(watcher) = &mut self.watcher else { return };
         let finding = match event {
+            NodeEvent::Agent(AgentEvent::ChangeEnded { ended, .. }) => {
+                watcher.change_traffic.entry(node).or_default().on_ended(world, node, ended)
+            }
             NodeEvent::Agent(event) => {
                 if let AgentEvent::Membership(Returned { node: target, .. } | Refuted { node: target, .. }) = event {
                     watcher.hint_traffic.entry(node).or_default().on_return(*target);
@@ -157,7 +183,9 @@ impl Checkers {
     pub fn forget_process(&mut self, node: NodeId) {
         if let Some(watcher) = &mut self.watcher {
             watcher.hint_traffic.remove(&node);
+            watcher.change_traffic.remove(&node);
             watcher.peers.remove(&node);
+            watcher.transfers.remove(&node);
         }
     }
 
@@ -165,6 +193,7 @@ impl Checkers {
     pub fn before_serving(&mut self, world: &World, envelope: &Envelope, request: &Request) {
         if let Some(watcher) = &mut self.watcher {
             watcher.serving = Serving::of(world, envelope, request);
+            watcher.expect_transfer(world, envelope, request);
         }
     }
 
@@ -218,6 +247,7 @@ impl Checkers {
             watcher.election_history.on_appointed();
         }
         if is_new && node != OPERATOR {
+            watcher.elections.on_voters_committed(&record.voters);
             self.violations.report(world, watcher.check_fence(world, node));
         }
         if is_new {
@@ -292,6 +322,8 @@ impl Checkers {
 
     /// Turns the watcher on or off.
     pub fn watch(&mut self, world: &World, on: bool) {
+        let last_puts = self.watcher.iter().flat_map(|watcher| watcher.last_puts.values());
+        self.last_put = last_puts.copied().fold(self.last_put, Time::max);
         self.watcher = on.then(|| {
             let (election_history, floor_history) = (ElectionHistory::of(world), FloorHistory::of(world));
             let mut watcher = Box::new(Watcher { election_history, floor_history, ..Watcher::default() });
@@ -381,6 +413,13 @@ impl Watcher {
         let subject = || format!("has adopted epoch {}", epoch.0);
         is_wrong.then(|| Finding::new("RING-7", &[node], subject(), "an uncommitted topology", "a committed one"))
     }
+}
+
+/// AV-2: checks that a socket would carry a message of a change. Only those have lists, which must be in order.
+fn check_frame(envelope: &Envelope) -> Option<Finding> {
+    let error = envelope.encode(&mut Vec::new()).err()?;
+    let subject = format!("sends '{}'", envelope.name());
+    Some(Finding::new("AV-2", &[envelope.from], subject, format!("an error ({error})"), "a valid frame"))
 }
 
 /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.

@@ -28,6 +28,7 @@ use super::trap::{Trap, TrapEffect};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Error, Fault, FaultReport, KillStage};
 use crate::protocol::envelope::Envelope;
+use crate::protocol::hlc::MAX_AHEAD;
 use crate::ring::topology::Stage;
 use crate::storage::disk::SyncFault;
 use crate::types::{NodeId, Partition, Time};
@@ -49,6 +50,8 @@ pub(crate) struct Faults {
     skew: BTreeMap<NodeId, i64>,
     /// The lowest and the highest offset that any clock has had. Versions and floors outlive the fault.
     pub(crate) skew_range: (i64, i64),
+    /// The time at which no version or clock is ahead any more because of a skew that has ended.
+    pub(crate) skew_outlived: Time,
     /// The last time at which a clock was set back.
     pub(crate) clock_set_back: Time,
     disks: BTreeMap<NodeId, DiskFault>,
@@ -97,9 +100,17 @@ impl Faults {
         self.skew.get(&node).copied().unwrap_or(0)
     }
 
-    /// Returns true if any clock was ever skewed.
-    pub(crate) fn were_clocks_wrong(&self) -> bool {
-        self.skew_range != (0, 0)
+    /// Returns the time from which skews have no effect any more; [`Time::NEVER`] while a clock is wrong.
+    pub(crate) fn clocks_right_since(&self) -> Time {
+        if self.skew.is_empty() { self.skew_outlived } else { Time::NEVER }
+    }
+
+    /// Ends the skew of a node. Its versions stay ahead until the other clocks have reached its last reading.
+    fn end_skew(&mut self, node: NodeId, now: Time) {
+        if let Some(us) = self.skew.remove(&node) {
+            let reading = now.plus(Time(us.max(0).unsigned_abs()));
+            self.skew_outlived = self.skew_outlived.max(reading.plus(MAX_AHEAD));
+        }
     }
 
     /// Returns the factor by which a node's commits are slower.
@@ -233,6 +244,7 @@ impl World {
         }
 
         let faults = &mut self.faults;
+        faults.end_skew(id, self.now);
         set_or_remove(&mut faults.skew, id, is_on.then_some(us));
         let (lowest, highest) = faults.skew_range;
         faults.skew_range = (lowest.min(us), highest.max(us));
@@ -474,7 +486,7 @@ impl World {
     pub(crate) fn forget_faults_of(&mut self, id: NodeId, sink: &mut impl Sink) {
         self.discard_deferred(id, sink);
         self.faults.slow.remove(&id);
-        self.faults.skew.remove(&id);
+        self.faults.end_skew(id, self.now);
         self.faults.disks.remove(&id);
         self.faults.kills.remove(&id);
         self.faults.traps.retain(|(node, _)| *node != id);

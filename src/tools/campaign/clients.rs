@@ -1,4 +1,7 @@
 //! The clients of a run: their requests, the answers, and whether a single copy of the data could have given them.
+//!
+//! Wrong clocks, a clear and lost data suspend that promise (KV-5). So the history is checked in periods, each from the
+//! end of one such fault to the next. Within a period, all that was acknowledged before counts as the initial value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,14 +17,12 @@ use crate::types::{Time, Value};
 pub(super) struct PlanClients {
     /// The requests without an answer, each with its start.
     pub open: BTreeMap<OperationId, (PlanRequest, Time)>,
-    /// The operations on the keys that are [checked for linearizability](PlanRequest::is_in_history).
-    history: Vec<HistoryEntry<String>>,
+    /// The answered puts of the keys that are [checked for linearizability](PlanRequest::is_in_history).
+    writes: Vec<HistoryEntry<String>>,
+    /// The reads of those keys, by the start of their period.
+    reads: BTreeMap<Time, Vec<HistoryEntry<String>>>,
     /// Every key of a request.
     pub keys: BTreeSet<String>,
-    /// True once a fault has ended the promise of KV-5: later reads are not checked.
-    pub is_history_over: bool,
-    /// The most that a clock was wrong.
-    pub max_skew: Time,
     /// The sum of the latencies of the operations that succeeded.
     pub latency: Time,
     /// The number of answers by error code, and under `ok` the successes.
@@ -53,10 +54,11 @@ impl PlanClients {
     /// Takes the answers that have arrived. Returns a violation if one of them is wrong or overdue.
     pub fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
         let now = cluster.now();
+        let period = cluster.linearizable_since();
         for (id, answer) in cluster.take_answers(|_| true) {
             let Some((request, start)) = self.open.remove(&id) else { continue };
             match &answer {
-                Ok(OpReport::Read(read)) if self.ignores_expiry(read, start) => {
+                Ok(OpReport::Read(read)) if ignores_expiry(cluster, read, start) => {
                     let (found, expected) = match read.value {
                         Some(_) => ("an expired value", "none"),
                         None => ("no value", "one that has not expired yet"),
@@ -74,18 +76,19 @@ impl PlanClients {
             if !request.is_in_history() {
                 continue;
             }
-            let (action, finish) = match (request.op, answer) {
-                (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
+            let entry = |action, finish| HistoryEntry { key: request.key.clone(), start: start.0, finish, action };
+            match (request.op, answer) {
+                (PlanOp::Put(value, _), Ok(_)) => self.writes.push(entry(HistoryAction::Write(value), Some(now.0))),
                 // It may have taken effect, or may do so later.
                 (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. } | Error::ReplicaDisks { .. })) => {
-                    (HistoryAction::Write(value), None)
+                    self.writes.push(entry(HistoryAction::Write(value), None));
                 }
-                (PlanOp::Get, Ok(OpReport::Read(read))) if !self.is_history_over => {
-                    (HistoryAction::Read(read.value.map(number_of)), Some(now.0))
+                (PlanOp::Get, Ok(OpReport::Read(read))) if period <= start => {
+                    let read = entry(HistoryAction::Read(read.value.map(number_of)), Some(now.0));
+                    self.reads.entry(period).or_default().push(read);
                 }
-                _ => continue,
-            };
-            self.history.push(HistoryEntry { key: request.key, start: start.0, finish, action });
+                _ => {}
+            }
         }
 
         // The oldest request is the first to be overdue.
@@ -97,42 +100,78 @@ impl PlanClients {
 
     /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
     pub fn check_history(&self) -> Option<(Time, String)> {
-        let mut all: Vec<HistoryEntry<String>> = self.history.clone();
+        let mut writes = self.writes.clone();
         // A write without an answer may have been read.
         for (request, start) in self.open.values() {
             if request.is_in_history()
                 && let PlanOp::Put(value, _) = request.op
             {
                 let action = HistoryAction::Write(value);
-                all.push(HistoryEntry { key: request.key.clone(), start: start.0, finish: None, action });
+                writes.push(HistoryEntry { key: request.key.clone(), start: start.0, finish: None, action });
             }
         }
-        if zones::check(&all).is_empty() {
-            return None;
+        self.reads.iter().find_map(|(start, reads)| first_anomaly(&history_since(*start, &writes, reads)))
+    }
+}
+
+/// Returns the history of the period that begins at `start`, given its reads.
+fn history_since(
+    start: Time,
+    writes: &[HistoryEntry<String>],
+    reads: &[HistoryEntry<String>],
+) -> Vec<HistoryEntry<String>> {
+    let mut history = Vec::new();
+    // True for each earlier value that was acknowledged before the period.
+    let mut earlier = BTreeMap::new();
+    for write in writes {
+        if write.start >= start.0 {
+            history.push(write.clone());
+        } else if let HistoryAction::Write(value) = write.action {
+            earlier.insert(value, write.finish.is_some_and(|finish| finish <= start.0));
         }
-
-        // A binary search finds the time of the first anomaly. Only reads are left out: a read may have seen a write
-        // that finished after it.
-        let anomaly_by = |time: u64| {
-            let earlier =
-                all.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
-            zones::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
-        };
-        let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
-        let first_wrong = times.partition_point(|time| anomaly_by(*time).is_none());
-        let time = *times.get(first_wrong)?;
-        let found = format!("an anomaly ({})", anomaly_by(time)?);
-        Some((Time(time), violation("KV-5", "the history of the clients", found, "a linearizable one")))
     }
 
-    fn ignores_expiry(&self, read: &ReadReport, start: Time) -> bool {
-        let answered = start.plus(read.took);
-        // A node decides on expiry by its own clock, which may be wrong by `max_skew` in either direction.
-        read.expires.is_some_and(|expires| match read.value {
-            Some(_) => expires.plus(self.max_skew) <= answered,
-            None => expires > answered.plus(self.max_skew),
-        })
+    for read in reads {
+        let value = if let HistoryAction::Read(value) = read.action { value } else { None };
+        match value.and_then(|value| earlier.get(&value)) {
+            None => history.push(read.clone()),
+            Some(true) => history.push(HistoryEntry { action: HistoryAction::Read(None), ..read.clone() }),
+            // That write may have taken effect at any time, and may be lost.
+            Some(false) => {}
+        }
     }
+    history
+}
+
+/// Returns the time of the first read that is not linearizable, and the violation.
+fn first_anomaly(history: &[HistoryEntry<String>]) -> Option<(Time, String)> {
+    if zones::check(history).is_empty() {
+        return None;
+    }
+
+    // A binary search finds the time. Only reads are left out: a read may have seen a write that finished after it.
+    let anomaly_by = |time: u64| {
+        let earlier =
+            history.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
+        zones::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
+    };
+    let mut times: Vec<u64> = history.iter().filter_map(|op| op.finish).collect();
+    times.sort_unstable();
+    let first_wrong = times.partition_point(|time| anomaly_by(*time).is_none());
+    let time = *times.get(first_wrong)?;
+    let found = format!("an anomaly ({})", anomaly_by(time)?);
+    Some((Time(time), violation("KV-5", "the history of the clients", found, "a linearizable one")))
+}
+
+fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
+    // A node decides on expiry by its own clock, which may be wrong in either direction.
+    let faults = &cluster.world().faults;
+    let (behind, ahead) = if faults.clocks_right_since() <= start { (0, 0) } else { faults.skew_range };
+    let answered = start.plus(read.took);
+    read.expires.is_some_and(|expires| match read.value {
+        Some(_) => expires.plus(Time(behind.unsigned_abs())) <= answered,
+        None => expires > answered.plus(Time(ahead.unsigned_abs())),
+    })
 }
 
 /// The inverse of [`value_of`]. Any other value gives a number that no put writes.
@@ -142,3 +181,26 @@ fn number_of(value: Value) -> u64 {
 
 /// A client whose coordinator has died learns of that shortly after its deadline.
 const GRACE: Time = Time(1_000_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks the period from time 100. Value 1 was written before it, 2 across its start, and 3 within it.
+    fn is_linearizable(read_values: &[Option<u64>]) -> bool {
+        let entry = |start, finish, action| HistoryEntry { key: "a".to_owned(), start, finish: Some(finish), action };
+        let writes = [(1, 10, 20), (2, 90, 110), (3, 120, 900)]
+            .map(|(value, start, finish)| entry(start, finish, HistoryAction::Write(value)));
+        let read = |(start, value): (u64, &Option<u64>)| entry(start, start + 1, HistoryAction::Read(*value));
+        let reads: Vec<_> = (200..).step_by(10).zip(read_values).map(read).collect();
+        first_anomaly(&history_since(Time(100), &writes, &reads)).is_none()
+    }
+
+    #[test]
+    fn period_excuses_only_earlier_writes() {
+        assert!(is_linearizable(&[Some(1), None, Some(2), Some(1), Some(3), Some(2)]));
+        assert!(!is_linearizable(&[Some(3), Some(1)]));
+        assert!(!is_linearizable(&[Some(3), None]));
+        assert!(!is_linearizable(&[Some(4)]));
+    }
+}

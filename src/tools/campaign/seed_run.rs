@@ -15,11 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use crate::api::recording::RecordedEvent;
-use crate::api::{Error, Fault, TracedMessage};
+use crate::api::{Error, TracedMessage};
 use crate::cluster::check::rules;
 use crate::cluster::{AdminJob, Backing, Cluster, Probe};
 use crate::storage::disk::{Disk, MemoryDisk};
-use crate::storage::log::SyncPolicy;
 use crate::types::{ErrorCode, Time};
 
 /// The result of a run.
@@ -213,21 +212,6 @@ impl<'a> SeedRun<'a> {
 
     /// Applies a step of the plan, and counts it.
     fn inject(&mut self, op: &NemesisOp) {
-        // KV-5 is promised only without skew, and only for data that was neither cleared nor destroyed.
-        self.clients.is_history_over |= match op {
-            NemesisOp::Fault(Fault::Skew { .. })
-            | NemesisOp::SkewAll(_)
-            | NemesisOp::Damage { .. }
-            | NemesisOp::Clear => true,
-            // Two nodes may be a whole write quorum.
-            NemesisOp::Leave { nodes, force: true } => nodes.len() > 1 || self.plan.config.sync != SyncPolicy::Always,
-            NemesisOp::Together(ops) => ops.contains(&NemesisOp::Clear),
-            _ => op.cuts_power() && self.plan.config.sync != SyncPolicy::Always,
-        };
-        if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
-            self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
-        }
-
         let has_begun = match self.apply(op) {
             Ok(()) => true,
             // It was refused, because another change runs.

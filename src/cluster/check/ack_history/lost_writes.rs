@@ -41,7 +41,7 @@ pub struct TimedWrite {
 /// The state of a key when a write of it began.
 #[derive(Clone, Debug)]
 pub struct WriteStart {
-    at: Time,
+    pub at: Time,
     /// The newest acknowledged write, and those replicas of the new write that held it or a newer version.
     newest: Option<(TimedWrite, NodeList)>,
     /// The newest indeterminate write.

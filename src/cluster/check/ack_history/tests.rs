@@ -21,7 +21,7 @@ fn replicas(numbers: &[u32]) -> Replicas {
 
 /// With three replicas.
 fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
-    UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2, was_only_replica: false }
+    UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2, was_only_replica: false, is_unaware: false }
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn majority_loss_uses_quorum_at_loss() {
         let mut acks = AckHistory::default();
         losses.iter().for_each(|loss| acks.on_power_loss(key("a"), *loss));
         let newest = AckedWrite::new(&entry(5, Some("5")), nodes(confirmed), nodes(&[1, 2, 3]));
-        acks.has_lost_majority(&key("a"), &newest, version(wanted), |node| node == NodeId(9))
+        acks.has_lost_majority(&key("a"), &newest, version(wanted))
     };
     let lost = |node, quorum| UnsyncedLoss { quorum, ..loss(node, version(5), Version::ZERO) };
     assert!(has_lost(&[lost(1, 1)], &[1], 5), "it was the only replica");
@@ -142,7 +142,10 @@ fn majority_loss_uses_quorum_at_loss() {
     assert!(!has_lost(&[lost(1, 2), lost(3, 2)], &[1, 2], 5), "node 3 had not confirmed it");
     assert!(has_lost(&[lost(1, 2), lost(2, 2)], &[3], 4), "who confirmed an older one is not known");
     assert!(!has_lost(&[lost(1, 2), lost(2, 2)], &[1, 2], 6), "they never had it");
-    assert!(has_lost(&[lost(9, 2)], &[9], 5), "it does not know what it lost");
+    let unnoticed = |loss| UnsyncedLoss { is_unaware: true, ..loss };
+    assert!(has_lost(&[unnoticed(lost(9, 2))], &[9], 5), "it does not know what it lost");
+    let earlier = unnoticed(loss(9, version(2), Version::ZERO));
+    assert!(!has_lost(&[earlier, lost(9, 2)], &[9], 5), "it knows of the second loss");
 }
 
 #[test]

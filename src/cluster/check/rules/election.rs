@@ -133,6 +133,11 @@ impl ElectionChecker {
         self.dismissed.extend(dismissed);
     }
 
+    /// Notes that a leader has committed these voters. One that was dismissed before is accountable again.
+    pub fn on_voters_committed(&mut self, voters: &[NodeId]) {
+        self.dismissed.retain(|node| !voters.contains(node));
+    }
+
     /// Notes that `voter` has lost its promises unnoticed, so it may vote again in the terms in which it has voted.
     pub fn on_lost(&mut self, voter: NodeId) {
         self.lost.extend(self.votes.keys().filter(|(_, other)| *other == voter));

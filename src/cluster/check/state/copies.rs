@@ -70,11 +70,8 @@ impl StateCheck<'_> {
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
             let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
             report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
-            if self.must_be_equal() {
-                report.add_each("REP-2", census.held.keys().map(|key| census.check_equal(key)));
-            } else {
-                report.add("REP-2", 0, None);
-            }
+            let repaired = census.held.keys().filter(|key| self.must_be_equal(key));
+            report.add_each("REP-2", repaired.map(|key| census.check_equal(key)));
         } else if let Some((stage, members)) = &record.change
             && record.dead.is_empty()
         {
@@ -90,10 +87,12 @@ impl StateCheck<'_> {
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
 
-    /// Returns true if a repair has reached every node, and there was no write, hint, start, stop or ring change since.
-    fn must_be_equal(&self) -> bool {
+    /// Returns true if a repair has reached every node, and there was no write or hint of `key`, and no start, stop or
+    /// ring change since.
+    fn must_be_equal(&self, key: &Key) -> bool {
+        let of_key = || self.checkers.watcher.as_ref()?.last_puts.get(key).copied();
         self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_put < since
+            self.checkers.last_put.max(of_key().unwrap_or_default()) < since
                 && self.world.faults.last_disruption <= since
                 && epoch == self.world.topology.epoch()
         })
@@ -117,8 +116,7 @@ impl CopyCensus<'_> {
     /// MOVE-6: checks that nodes hold only keys of which they are replicas.
     fn check_orphans(&self, report: &mut CheckReport) {
         let world = self.world;
-        // A node keeps what it could not hand over: because a receiver is down, or because it missed the end of a change.
-        let is_any_down = world.processes().count() < world.nodes.len();
+        // A node keeps what it has not handed over yet. Then it knows that, or has missed the end of a change.
         let is_behind =
             |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch();
 
@@ -127,7 +125,7 @@ impl CopyCensus<'_> {
         let results = copies.map(|(key, id)| {
             if world.topology.is_replica(id, key.token()) {
                 None
-            } else if is_any_down || world.process(id).is_some_and(|process| is_behind(process.replica())) {
+            } else if world.process(id).is_some_and(|process| is_behind(process.replica())) {
                 *pending.entry(id).or_default() += 1;
                 None
             } else {

@@ -88,6 +88,8 @@ fn detects_misplaced_copy() {
     cluster.observers.checkers.acks.on_write(&key(), &entry);
     store(&cluster, at).put(cluster.world.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
+    cluster.kill(&cluster.world.label(owners(&cluster)[0])).unwrap();
+    assert_eq!(found(&mut cluster), ["MOVE-6"], "a node that is down is no excuse");
 }
 
 #[test]
@@ -198,7 +200,7 @@ const SEGMENT: &str = "b/00000000000000000001.wal";
 /// violation must contain.
 #[test]
 fn detects_externally_modified_files() {
-    let cases: [(&str, &[&str], Damage); 12] = [
+    let cases: [(&str, &[&str], Damage); 14] = [
         ("a segment removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| fs::remove_file(at.join(SEGMENT)).unwrap()),
         ("a segment renamed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
             fs::rename(at.join(SEGMENT), at.join("b/00000000000000000002.wal")).unwrap();
@@ -206,6 +208,10 @@ fn detects_externally_modified_files() {
         ("a segment renamed to nonsense", &["WAL-3 b:", "b/old"], |at| {
             fs::rename(at.join(SEGMENT), at.join("b/old")).unwrap();
         }),
+        ("a further segment", &["WAL-3 b:", "no such segment"], |at| {
+            fs::copy(at.join(SEGMENT), at.join("b/00000000000000009999.wal")).unwrap();
+        }),
+        ("marked as removed", &["WAL-3 b:", "as removed"], |at| fs::write(at.join("b/REMOVED"), "").unwrap()),
         ("a shorter copy", &["WAL-3 b:", SEGMENT, "bytes"], |at| {
             replace(&at.join(SEGMENT), |bytes| bytes.truncate(200))
         }),
@@ -391,8 +397,14 @@ fn detects_divergence_after_repair() {
     assert_eq!(found(&mut cluster), Vec::<String>::new());
     write_behind(&mut cluster, "second");
     assert_eq!(found(&mut cluster), ["REP-2"]);
+    cluster.watch(true);
+    cluster.put(b"8", b"other", &RequestOptions::default()).unwrap();
+    assert_eq!(found(&mut cluster), ["REP-2"], "a write of another key is no excuse");
     cluster.put(b"7", b"third", &RequestOptions::default()).unwrap();
+    write_behind(&mut cluster, "fourth");
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a client wrote since");
+    cluster.watch(false);
+    assert_eq!(found(&mut cluster), Vec::<String>::new(), "also without the watcher");
 }
 
 #[test]
@@ -405,19 +417,42 @@ fn detects_stored_version_of_failed_put() {
 
 #[test]
 fn detects_skew_loss_without_skew() {
-    let mut cluster = cluster();
-    cluster.skew("a", 400_000).unwrap();
+    let lose_write = |is_skew_forgotten| {
+        let mut cluster = cluster();
+        cluster.skew("a", 400_000).unwrap();
+        let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
+        cluster.put(b"7", b"early", &via("a")).unwrap();
+        cluster.skew("a", 0).unwrap();
+        assert_eq!(cluster.world.faults.clocks_right_since(), cluster.now().plus(Time(900_000)));
+        if is_skew_forgotten {
+            cluster.world.faults.skew_outlived = cluster.now();
+        }
+        for label in ["b", "c"] {
+            cluster.put(b"7", b"late", &via(label)).unwrap();
+        }
+        assert!(cluster.observers.checkers.acks.lost_to_skew.count > 0);
+        found(&mut cluster)
+    };
+    assert_eq!(lose_write(false), [""; 0]);
+    assert_eq!(lose_write(true), ["KV-10"]);
+}
+
+/// Each clear goes 500 ms further ahead than the last version from the future.
+#[test]
+fn clears_prolong_a_skew() {
+    let mut cluster = cluster_with(ClusterConfig { replicas: 1, ..ClusterConfig::default() }, Backing::Memory);
     let via = |label: &str| RequestOptions { via: Some(label.to_owned()), ..RequestOptions::default() };
+    cluster.skew("a", 1_000_000).unwrap();
     cluster.put(b"7", b"early", &via("a")).unwrap();
     cluster.skew("a", 0).unwrap();
-    let others: Vec<String> = cluster.world.members().into_iter().filter(|label| label != "a").collect();
-    for label in &others {
-        cluster.put(b"7", b"late", &via(label)).unwrap();
+    (0..2).for_each(|_| _ = cluster.clear_data().unwrap());
+    cluster.advance(Time(1_600_000));
+    for label in ["c", "b", "a"] {
+        cluster.put(b"7", label.as_bytes(), &via(label)).unwrap();
     }
-    assert!(cluster.observers.checkers.acks.lost_to_skew.count > 0);
-    assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
-    cluster.world.faults.skew_range = (0, 0);
-    assert_eq!(found(&mut cluster), ["KV-10"]);
+    assert!(cluster.world.faults.clocks_right_since() < cluster.now());
+    assert!(cluster.observers.checkers.versions_right_since(&cluster.world) > cluster.now());
+    assert_eq!(found(&mut cluster), [""; 0]);
 }
 
 #[test]

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use super::belief_bound;
+use super::{Watcher, belief_bound};
 use crate::api::latency::Latency;
 use crate::api::{DiskFault, Fault};
 use crate::cluster::check::Checkers;
@@ -70,7 +70,7 @@ impl Checkers {
         };
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
         let able_since = impairments
-            .running_since(world, coordinator)
+            .present_since(world, coordinator)
             .max(impairments.ended(&[Impairment::RolledBack(coordinator)]));
         let is_able = able_since < started && impairments.ended(&[Impairment::Network]) < reachable_by;
         if is_able && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
@@ -93,10 +93,22 @@ impl Checkers {
     }
 }
 
+impl Watcher {
+    /// AV-2: checks that a node does not spin: its timer must do the work for which it woke up.
+    pub(in crate::cluster::check) fn check_timer(&mut self, world: &World, node: NodeId) -> Option<Finding> {
+        let (last, count) = self.timer_bursts.entry(node).or_default();
+        // A timer that is still due fires again in the next microsecond.
+        *count = if world.now.since(*last) <= Time(1) { count.saturating_add(1) } else { 0 };
+        *last = world.now;
+        let found = || format!("{MAX_TIMER_BURST} timers in as many microseconds");
+        (*count == MAX_TIMER_BURST).then(|| Finding::new("AV-2", &[node], "never rests", found(), "a pause"))
+    }
+}
+
 /// A reason why something need not work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Impairment {
-    /// The node is down, paused or slow.
+    /// The node is down, paused, or so slow that operations may not succeed in time.
     Absent(NodeId),
     /// Its disk is full or fails, or that has stopped its log.
     Disk(NodeId),
@@ -130,19 +142,28 @@ impl Impairments {
     /// Returns the time since which `node` has run at full speed on a sound disk.
     fn running_since(&self, world: &World, node: NodeId) -> Time {
         let slow_until = world.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
-        self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
+        self.present_since(world, node).max(slow_until)
+    }
+
+    /// Like [`Impairments::running_since`], but the node may be a little slow.
+    fn present_since(&self, world: &World, node: NodeId) -> Time {
+        if world.nodes.contains_key(&node) {
+            self.ended(&[Impairment::Absent(node), Impairment::Disk(node)])
+        } else {
+            Time::NEVER
+        }
     }
 
     /// Returns the time since which the coordinator of an operation could reach `replica`.
     fn reachable_since(&self, world: &World, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
-        let reachable = self.running_since(world, replica).max(self.ended(&cuts));
+        let reachable = self.present_since(world, replica).max(self.ended(&cuts));
         if answer.outcome.is_ok() {
             return reachable;
         }
         // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
         let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-        reachable.max(gossip).max(self.running_since(world, coordinator)).plus(belief_bound(world))
+        reachable.max(gossip).max(self.present_since(world, coordinator)).plus(belief_bound(world))
     }
 
     /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
@@ -166,6 +187,7 @@ impl Impairments {
         add_if(loss > MAX_LOSS || !is_within(latency, max_delay_ms), Impairment::Network);
         add_if(loss > 0.0 || !is_within(latency, FAST_MS), Impairment::Degraded);
         add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
+        let tolerated_factor = if loss == 0.0 && *latency == Latency::NETWORK { TOLERATED_FACTOR } else { 1.0 };
         for (&node, host) in world.nodes.iter() {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
@@ -174,16 +196,21 @@ impl Impairments {
             add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(world.is_recovering(node), Impairment::Recovering(node));
             for fault in world.faults_of(node) {
-                let breaks_disk =
-                    matches!(fault, Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. });
-                let impairs = matches!(fault, Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. });
-                add_if(impairs, if breaks_disk { disk } else { Impairment::Absent(node) });
+                let impairment = match fault {
+                    Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => disk,
+                    Fault::Slow { factor, .. } if factor <= tolerated_factor => Impairment::Degraded,
+                    Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. } => Impairment::Absent(node),
+                    _ => continue,
+                };
+                add_if(true, impairment);
             }
         }
 
-        // Every impairment ends now at the latest. Those that still last are then set back to `NEVER`.
-        for ended in self.ended.values_mut() {
-            *ended = world.now.min(*ended);
+        // Every impairment ends. Those that still last are then set back to `NEVER`.
+        for (impairment, ended) in self.ended.iter_mut().filter(|(_, ended)| **ended == Time::NEVER) {
+            // A commit that began on a slow node takes all its time.
+            let host = if let Impairment::Absent(node) = impairment { world.nodes.get(node) } else { None };
+            *ended = host.map_or(world.now, |host| host.slow_until.max(world.now));
         }
         self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
     }
@@ -204,3 +231,7 @@ const MAX_LOSS: f64 = 0.1;
 const FAST_MS: f64 = 5.0;
 /// The longest delay if no message is lost. An operation then has time for ten round trips.
 const TOLERATED_MS: f64 = 50.0;
+/// The most that a node may be slower in an otherwise sound network. A message then takes 10 ms, and a sync 20 ms.
+const TOLERATED_FACTOR: f64 = 20.0;
+/// No work of a node takes this many steps without a pause.
+const MAX_TIMER_BURST: u32 = 1_000;

@@ -3,7 +3,10 @@
 //! | step | precondition | invariant |
 //! |---|---|---|
 //! | the next stage, or the new ring | a majority of the old and of the new owners of each moving range has confirmed the fence | MOVE-4 |
-//! | giving up on a node, or leaving it out | some fault has hit it, the leader or the network | AV-2 |
+//! | giving up on a node, or leaving it out | it has refused a request, or left one unanswered for the timeout; some fault has hit it, the leader or the network | AV-2 |
+//! | sending a request again | the last try is as old as the resend interval | AV-3 |
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Watcher;
 use super::availability::Impairment;
@@ -12,8 +15,83 @@ use crate::api::latency::Latency;
 use crate::cluster::check::Checkers;
 use crate::cluster::check::rules::Finding;
 use crate::cluster::world::World;
-use crate::protocol::ring_change::ChangeOutcome;
+use crate::protocol::agent::ChangeId;
+use crate::protocol::envelope::{Envelope, RequestId};
+use crate::protocol::message::{Refusal, Reply};
+use crate::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
 use crate::types::{Epoch, NodeId, Time};
+
+/// The requests of the last change that one process has led.
+#[derive(Debug, Default)]
+pub(super) struct ChangeTraffic {
+    change: Option<ChangeId>,
+    /// The receiver of each request without an answer, and the times of its first and its last try. The checker
+    /// cannot see that a request was withdrawn, so that one stays here.
+    open: BTreeMap<u64, (NodeId, Time, Time)>,
+    /// The nodes that have refused a request, or answered one after the timeout.
+    failed: BTreeSet<NodeId>,
+    /// True if a node has reported a lost vote. The change may then abort in its name.
+    has_lost_vote: bool,
+}
+
+impl ChangeTraffic {
+    /// Checks a request that leaves its sender.
+    pub fn on_sent(&mut self, world: &World, sent: &Envelope) -> Option<Finding> {
+        let RequestId::Change { change, id, .. } = sent.request_id else { return None };
+        if self.change != Some(change) {
+            *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
+        }
+        let Some((.., last)) = self.open.get_mut(&id) else {
+            self.open.insert(id, (sent.to, world.now, world.now));
+            return None;
+        };
+        let waited = world.now.since(std::mem::replace(last, world.now));
+        (waited < RESEND_AFTER).then(|| {
+            let [found, expected] = [waited, RESEND_AFTER].map(|time| format!("a wait of {} us", time.0));
+            Finding::new("AV-3", &[sent.from, sent.to], format!("sends '{}' again", sent.name()), found, expected)
+        })
+    }
+
+    /// Notes an answer that is about to arrive.
+    pub fn on_answer(&mut self, world: &World, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+        let RequestId::Change { change, id, .. } = envelope.request_id else { return };
+        if self.change != Some(change) {
+            return;
+        }
+        self.has_lost_vote |= matches!(answer, Ok(Reply::Fenced { condition, .. }) if condition.lost_vote);
+        let is_refused = answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. }));
+        // A refused request is sent again, so it stays open.
+        if is_refused || self.open.remove(&id).is_some_and(|(_, first, _)| is_overdue(world, first)) {
+            self.failed.insert(envelope.from);
+        }
+    }
+
+    /// Checks the nodes that `leader` calls silent at the end of its change.
+    pub fn on_ended(&self, world: &World, leader: NodeId, outcome: &ChangeOutcome) -> Option<Finding> {
+        let has_failed = |node: &NodeId| {
+            self.failed.contains(node)
+                || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
+        };
+        let node = match outcome {
+            // The last node is also called silent if it stays because it has data.
+            ChangeOutcome::Aborted { .. } if self.has_lost_vote || world.topology.nodes().len() <= 1 => return None,
+            ChangeOutcome::Aborted { silent } => Some(*silent).filter(|node| !has_failed(node))?,
+            ChangeOutcome::Complete(moved) => *moved.left_out.iter().find(|node| !has_failed(node))?,
+        };
+        let expected = "a refusal, or no answer within the timeout";
+        Some(Finding::new(
+            "AV-2",
+            &[leader, node],
+            "the first node calls the second silent",
+            "only answers in time",
+            expected,
+        ))
+    }
+}
+
+fn is_overdue(world: &World, sent: Time) -> bool {
+    world.has_passed(sent, world.config.agents.change_timeout)
+}
 
 impl Watcher {
     /// Checks the fence of the newest topology, whose successor `leader` has just committed.
@@ -55,8 +133,13 @@ impl Checkers {
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;
         if is_calm && has_peers && was_sound(silent) && was_sound(leader) && world.config.latency == Latency::NETWORK {
-            let finding =
-                Finding::new("AV-2", &[leader, silent], "calls a node silent", "no fault", "one during the change");
+            let finding = Finding::new(
+                "AV-2",
+                &[leader, silent],
+                "the first node calls the second silent",
+                "no fault",
+                "one during the change",
+            );
             self.violations.report(world, [finding]);
         }
     }

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::Watcher;
 use super::availability::Impairment;
 use crate::cluster::check::Checkers;
 use crate::cluster::check::probes::Probe;
@@ -75,6 +76,13 @@ impl Confirmations {
     }
 }
 
+impl Watcher {
+    /// Returns true from a damage of the disk of `node` until the node has noticed it, and is restored.
+    pub fn is_damaged(&self, node: NodeId) -> bool {
+        self.confirmed.get(&node).is_some_and(|confirmations| confirmations.was_damaged)
+    }
+}
+
 impl Checkers {
     fn confirmations(&mut self, node: NodeId) -> Option<&mut Confirmations> {
         Some(self.watcher.as_mut()?.confirmed.entry(node).or_default())
@@ -101,6 +109,7 @@ impl Checkers {
                     confirmations.has_lost_power = false;
                     if confirmations.has_noticed_damage && !world.has_lost_vote(node) {
                         (confirmations.was_damaged, confirmations.has_noticed_damage) = (false, false);
+                        watcher.last_loss = world.now;
                     }
                 }
                 // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.

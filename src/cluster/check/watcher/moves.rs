@@ -54,7 +54,6 @@ impl Checkers {
         let Some(watcher) = &mut self.watcher else { return };
         if let Request::Promise { version, .. } = request {
             watcher.floor = watcher.floor.max(Some(*version));
-            watcher.floor_history.on_promise(node, *version);
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
@@ -73,14 +72,9 @@ impl Watcher {
         let epoch = topology.epoch();
         // The list lasts for one epoch, so an aborted change leaves nothing for the next one.
         let to_copy = std::mem::take(&mut self.to_copy);
-        // A forced removal is not checked, since it does not ask the dead.
-        if !topology.record().dead.is_empty() {
-            return Vec::new();
-        }
-
         match topology.stage() {
             Some(Stage::Copying) => {
-                self.note_versions_to_copy(world, acks, epoch);
+                self.note_versions_to_copy(world, acks, topology);
                 Vec::new()
             }
             Some(Stage::ReadBoth) => self.check_copied(world, acks, epoch, to_copy),
@@ -88,10 +82,12 @@ impl Watcher {
         }
     }
 
-    /// Notes the acknowledged versions that a quorum of the old owners holds.
-    fn note_versions_to_copy(&mut self, world: &World, acks: &AckHistory, epoch: Epoch) {
+    /// Notes the acknowledged versions that a quorum of the old owners holds. A forced removal does not ask the dead.
+    fn note_versions_to_copy(&mut self, world: &World, acks: &AckHistory, topology: &Topology) {
+        let epoch = topology.epoch();
+        let can_give = |node| world.sound_replica(node).is_some() && !topology.record().dead.contains(&node);
         for (key, write) in acks.acked() {
-            let holds = |node| world.sound_replica(node).is_some() && has_version(world, node, key, write.version);
+            let holds = |node| can_give(node) && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
                 let holders = world.nodes.iter().filter(|(node, _)| holds(**node));
                 let holders = holders.map(|(node, host)| (*node, host.generation)).collect();

@@ -336,9 +336,9 @@ impl Exchange {
             .missing
             .iter()
             .find(|(node, reason)| *reason != FailureReason::NoAnswer && !has_given(*node, *reason));
-        // A node that learns of its rollback ends all its operations.
-        let is_early =
-            !world.has_passed(client.started, world.config.timeout) && !world.has_lost_vote(client.coordinator);
+        // A node that learns of its rollback ends all its operations. So does the last node when it leaves.
+        let has_stopped = world.has_lost_vote(client.coordinator) || world.topology.record().next_members().is_empty();
+        let is_early = !world.has_passed(client.started, world.config.timeout) && !has_stopped;
 
         if let Some((node, reason)) = invented {
             mismatch(format!("the reason {reason:?} for {}", world.label(*node)), "one that the replica gave")

@@ -72,11 +72,14 @@ impl PeerKnowledge {
             }
             AgentMessage::Election(ElectionMessage::Heartbeat { term, .. }) if by_timer => {
                 let is_recent = |at: Time| !world.has_passed(at, world.config.agents.election.shortest_timeout);
-                // The voters of a new proposal have had no time to answer.
-                self.proposal.filter(|(_, at)| !is_recent(*at))?;
+                // The voters of a new proposal have had no time to answer. It may follow this heartbeat in the same event.
+                let election = world.agent(node)?.election();
+                let accepted = election.hard_state().accepted.as_ref()?;
+                self.proposal
+                    .filter(|(sent, at)| *sent == (accepted.term, accepted.topology.epoch()) && !is_recent(*at))?;
                 let has_answered =
                     |voter| voter == node || self.progress_at.get(&voter).copied().is_some_and(is_recent);
-                let mut sets = voter_sets(world.agent(node)?.election());
+                let mut sets = voter_sets(election);
                 let (found, expected) = sets.find_map(|voters| minority(voters, "recent answers", has_answered))?;
                 Some(Finding::new("ELECT-3", &[node], format!("goes on leading term {term}"), found, expected))
             }

@@ -11,7 +11,8 @@
 //! | `Stored` that waits for no commit | it names the newer version in the table, if there is one | KV-10 |
 //! | any refusal | its reason is true | AV-1 |
 //!
-//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm.
+//! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
+//! and [`transfers`](super::transfers) the content of the replies to a leader.
 
 use super::Watcher;
 use crate::cluster::check::disks::epoch_on_disk;

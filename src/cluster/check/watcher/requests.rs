@@ -4,9 +4,13 @@
 //! |---|---|---|
 //! | any | its epoch is committed; the topology of a `Fence` is the committed one | RING-7 |
 //! | any of a change | the sender has led the change's term, and knows no later one unless it announces a final ring | ELECT-2 |
-//! | `Put`, `Get`, `Version`, `Absorb` | the receiver takes writes of each key at that epoch | RING-6 |
+//! | `Put`, `Get`, `Version`, `Absorb`, `Confirm`, `Drop` | the receiver takes writes of each key at that epoch | RING-6 |
+//! | `Page` of values, `Floors`, `Digest`, `Promise`, `RaiseFloor` | the receiver owns both ends of each range | RING-6 |
+//! | `Entries`, `Confirm`, `Absorb`, `Drop` | it has at most a page of keys | AV-2 |
+//! | `Promise` | the receiver has reported a clock at or after the version | KV-7 |
+//! | `Expire` | the receiver and another node have reported clocks at or after the time | KV-4 |
 //! | `Discard` | the receiver owns neither end of a range at that epoch | MOVE-3 |
-//! | `RaiseFloor` | the owners of each range's first token were asked to promise; all owners are equal below it, and no other node has a copy | KV-7 |
+//! | `RaiseFloor` | the owners of each range's first token have promised twice; all owners are equal below it, and no other node has a copy | KV-7 |
 //! | `Drop`, `Absorb`, `Sync` | a repair or a clear has raised each floor in it | KV-7 |
 //!
 //! [`values`](super::values) checks the entries in a request, [`moves`](super::moves) the copies that a `Discard` drops,
@@ -20,7 +24,7 @@ use crate::cluster::check::rules::{Finding, shown, shown_version};
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Envelope, RequestId};
 use crate::protocol::message::Request;
-use crate::types::{Epoch, Key, NodeId, Token, TokenRange, Version};
+use crate::types::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 /// The invariant that a request violates, the found value and the expected one.
 type Objection = (&'static str, String, String);
@@ -28,8 +32,10 @@ type Objection = (&'static str, String, String);
 /// The promises and floors so far.
 #[derive(Debug, Default)]
 pub(super) struct FloorHistory {
-    /// The nodes that were asked to promise each version.
-    promised: BTreeMap<Version, BTreeSet<NodeId>>,
+    /// The requests at which each node has promised each version.
+    promised: BTreeMap<(Version, NodeId), Vec<RequestId>>,
+    /// The latest clock that each node has reported with its digests.
+    clocks: BTreeMap<NodeId, Time>,
     /// The receivers of each floor. A repeated request is not checked, since the owners go on meanwhile.
     raised: BTreeMap<Version, BTreeSet<NodeId>>,
 }
@@ -41,8 +47,25 @@ impl FloorHistory {
         FloorHistory { raised: pieces.map(|piece| (piece.floor, BTreeSet::new())).collect(), ..FloorHistory::default() }
     }
 
-    pub fn on_promise(&mut self, node: NodeId, version: Version) {
-        self.promised.entry(version).or_default().insert(node);
+    pub fn on_promise(&mut self, node: NodeId, request: RequestId, version: Version) {
+        let requests = self.promised.entry((version, node)).or_default();
+        if !requests.contains(&request) {
+            requests.push(request);
+        }
+    }
+
+    pub fn on_clock(&mut self, node: NodeId, now: Time) {
+        let latest = self.clocks.entry(node).or_default();
+        *latest = now.max(*latest);
+    }
+
+    /// Describes the reason why `time` may not have come, if fewer than `needed` nodes or not `node` have reported it.
+    fn unreported(&self, invariant: &'static str, node: NodeId, time: Time, needed: usize) -> Option<Objection> {
+        let reporters: Vec<NodeId> = self.clocks.iter().filter(|(_, now)| **now >= time).map(|(id, _)| *id).collect();
+        (reporters.len() < needed || !reporters.contains(&node)).then(|| {
+            let found = format!("{} clocks that have reached {} us", reporters.len(), time.0);
+            (invariant, found, format!("at least {needed}, with that of the receiver"))
+        })
     }
 
     pub fn on_cleared(&mut self, version: Version) {
@@ -56,6 +79,8 @@ impl Watcher {
         let (invariant, found, expected) = self
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
+            .or_else(|| too_many_keys(world, request))
+            .or_else(|| self.wrong_receiver(sent.to, request))
             .or_else(|| self.wrong_content(world, sent.to, request))?;
         Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}'", sent.name()), found, expected))
     }
@@ -88,17 +113,43 @@ impl Watcher {
         second.map(|_| ("ELECT-1", format!("two leaders of term {term}"), "one".to_owned()))
     }
 
-    fn wrong_content(&mut self, world: &World, to: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_receiver(&self, to: NodeId, request: &Request) -> Option<Objection> {
         let epoch = request.epoch();
+        let foreign_range = |ranges: &[TokenRange]| {
+            let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
+            let found = || format!("a range that it does not own at epoch {}", epoch.0);
+            ends.any(|token| self.owns(to, epoch, token) == Some(false))
+                .then(|| ("RING-6", found(), "only its own".to_owned()))
+        };
         match request {
             Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. } => {
                 self.not_owned(to, epoch, key)
             }
-            Request::Absorb { floors, entries, .. } => {
-                let foreign = entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key));
-                foreign.or_else(|| self.never_raised(floors.iter().map(|piece| piece.floor)))
+            Request::Absorb { entries, .. } => entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key)),
+            Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => {
+                keys.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
             }
-            Request::Sync { floors, .. } => self.never_raised(floors.iter().map(|piece| piece.floor)),
+            Request::Page { ranges, values: true, .. }
+            | Request::Floors { ranges, .. }
+            | Request::Promise { ranges, .. }
+            | Request::RaiseFloor { ranges, .. } => foreign_range(ranges),
+            // The last node is asked for a digest when it owns nothing any more.
+            Request::Digest { groups, .. } if self.moves.record(epoch)?.change.is_none() => {
+                groups.iter().find_map(|ranges| foreign_range(ranges))
+            }
+            // A former owner lists and sends its entries too.
+            _ => None,
+        }
+    }
+
+    fn wrong_content(&mut self, world: &World, to: NodeId, request: &Request) -> Option<Objection> {
+        let epoch = request.epoch();
+        match request {
+            Request::Absorb { floors, .. } | Request::Sync { floors, .. } => {
+                self.never_raised(floors.iter().map(|piece| piece.floor))
+            }
+            Request::Promise { version, .. } => self.floor_history.unreported("KV-7", to, version.time, 1),
+            Request::Expire { by, .. } => self.floor_history.unreported("KV-4", to, *by, 2),
             Request::Drop { deleted, .. } => self.never_raised(deleted.iter().map(|(_, floor)| *floor)),
             Request::Discard { ranges, .. } => {
                 let mut ends = ranges.iter().flat_map(|range| [range.first, range.last]);
@@ -111,15 +162,16 @@ impl Watcher {
                 let mut unchecked = ranges.iter().filter(|_| is_first);
                 unchecked.find_map(|range| self.early_floor(world, to, epoch, *range, *version))
             }
-            // These only read, or refuse more writes, or are checked at the receiver.
-            Request::Fence { .. }
+            // These only read, or are checked at the receiver.
+            Request::Put { .. }
+            | Request::Get { .. }
+            | Request::Version { .. }
+            | Request::Fence { .. }
             | Request::Page { .. }
             | Request::Entries { .. }
             | Request::Confirm { .. }
             | Request::Digest { .. }
             | Request::Floors { .. }
-            | Request::Promise { .. }
-            | Request::Expire { .. }
             | Request::Restored { .. } => None,
         }
     }
@@ -150,16 +202,18 @@ impl Watcher {
         floor: Version,
     ) -> Option<Objection> {
         let owners = self.moves.stable_owners(epoch, range.first)?;
-        let promised = self.floor_history.promised.get(&floor);
-        let asked = owners.as_slice().iter().filter(|owner| promised.is_some_and(|all| all.contains(owner))).count();
-        if asked < owners.len() {
-            return Some(("KV-7", format!("the promises of {asked} owners for {floor}"), owners.len().to_string()));
+        // The first promise comes before the comparison, and the second makes its result durable.
+        let has_promised = |owner: &&NodeId| {
+            self.floor_history.promised.get(&(floor, **owner)).is_some_and(|requests| requests.len() > 1)
+        };
+        let bound = owners.as_slice().iter().filter(has_promised).count();
+        if bound < owners.len() {
+            return Some(("KV-7", format!("the promises of {bound} owners for {floor}"), owners.len().to_string()));
         }
 
         // An owner may have lost data since the leader has compared it.
-        let is_unaware = |owner| world.nodes.get(&owner).is_some_and(|host| host.has_lost_unnoticed);
-        let intact =
-            |owner| replica_at_epoch(world, owner, epoch).filter(|_| !is_unaware(owner) && world.is_readable(owner));
+        let is_whole = |owner| !self.is_damaged(owner) && world.is_readable(owner);
+        let intact = |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
         world.nodes.keys().filter_map(|other| intact(*other)).find_map(|other| {
@@ -187,4 +241,15 @@ impl Watcher {
             })
         })
     }
+}
+
+fn too_many_keys(world: &World, request: &Request) -> Option<Objection> {
+    let keys = match request {
+        Request::Entries { keys, .. } => keys.len(),
+        Request::Absorb { entries, .. } => entries.len(),
+        Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => keys.len(),
+        _ => 0,
+    };
+    let limit = world.config.limits.page_keys;
+    (keys > limit).then(|| ("AV-2", format!("{keys} keys"), format!("at most {limit}")))
 }

@@ -12,7 +12,6 @@ use crate::cluster::check::ack_history::UnsyncedLoss;
 use crate::cluster::check::rules::QuorumClaim;
 use crate::cluster::{Backing, Cluster, ClusterConfig, OperationId, Trap, TrapEffect};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
-use crate::protocol::envelope::RequestId;
 use crate::protocol::message::Request;
 use crate::ring::topology::Stage;
 use crate::storage::disk::Disk;
@@ -201,7 +200,14 @@ fn drop_requires_confirmed_or_lost_copies() {
     let replica = cluster.world.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.world.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
-    let loss = UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2, was_only_replica: false };
+    let loss = UnsyncedLoss {
+        node: B,
+        had: version,
+        kept: Version::ZERO,
+        quorum: 2,
+        was_only_replica: false,
+        is_unaware: false,
+    };
     cluster.observers.checkers.acks.on_power_loss(key.clone(), loss);
     assert_eq!(check(&cluster), None, "what a power loss took it had had");
 }
@@ -488,4 +494,39 @@ fn aborted_joiner_is_not_holder() {
     cluster.advance(Time(3_000_000));
     let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
     assert!(cluster.world.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
+}
+
+#[test]
+fn linearizability_resumes_after_each_fault() {
+    let mut cluster = cluster();
+    assert_eq!(cluster.linearizable_since(), Time(0));
+    cluster.kill("a").unwrap();
+    cluster.restart("a").unwrap();
+    assert_eq!(cluster.linearizable_since(), Time(0));
+
+    cluster.power_loss("a").unwrap();
+    assert_eq!(cluster.linearizable_since(), cluster.now());
+
+    cluster.skew("b", -1).unwrap();
+    assert_eq!(cluster.linearizable_since(), Time::NEVER);
+    cluster.skew("b", 0).unwrap();
+    assert_eq!(cluster.linearizable_since(), cluster.now().plus(Time(500_000)));
+
+    cluster.observers.checkers.on_damage(A);
+    assert_eq!(cluster.linearizable_since(), Time::NEVER);
+}
+
+#[test]
+fn forced_removal_must_copy_from_survivors() {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 4, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.watch(true);
+    let all = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
+    for key in 0..20_u8 {
+        cluster.put(&[key], b"value", &all).unwrap();
+    }
+    cluster.kill("node4").unwrap();
+    cluster.advance(Time(10_000_000));
+    cluster.remove_node("node4", true).unwrap();
+    assert!(cluster.observers.checkers.watcher.as_ref().unwrap().moves.copied > 5);
 }

@@ -105,12 +105,11 @@ impl Checkers {
         let is_excused = |bound| {
             let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
             let now = world.latest_clock();
-            let is_unaware = |node| world.nodes.get(&node).is_some_and(|host| host.has_lost_unnoticed);
             // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
             bound > write.version
                 || bound <= world.topology.record().cleared_before
                 || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
-                || self.acks.has_lost_majority(key, write, bound, is_unaware)
+                || self.acks.has_lost_majority(key, write, bound)
         };
         if !world.is_served {
             self.violations.report(world, self.values.on_found(id.0, key, node, found, is_excused));

@@ -167,4 +167,6 @@ fn short_fault_excuses_no_timeout() {
     assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Time(lasts))), [false, true]);
     assert!(!is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 50.0 }), Time(900_000)));
     assert!(is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 51.0 }), Time(900_000)));
+    assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Time(900_000)));
+    assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Time(900_000)));
 }

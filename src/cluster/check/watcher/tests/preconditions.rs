@@ -8,7 +8,7 @@ use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::ring_change::ChangeOutcome;
 use crate::protocol::witness::{LogClaim, LogMark};
-use crate::types::{Entry, RangeFloor};
+use crate::types::{Entry, RangeDigest, RangeFloor};
 
 const NODES: [NodeId; 3] = [A, B, NodeId(3)];
 const FUTURE: Version = Version { time: Time(u64::MAX / 2), ..Version::ZERO };
@@ -63,6 +63,18 @@ impl Scene {
     fn answer(&mut self, node: NodeId, request: Request, answer: Result<Reply, Refusal>) {
         self.receive(&envelope(self.leader, node, Body::Request(request)));
         self.send(node, self.leader, Body::Answer(answer));
+    }
+
+    /// Has each node answer the request `id`, which asks it to promise [`FUTURE`].
+    fn promise(&mut self, id: u64, ranges: &Arc<[TokenRange]>, answer: &Result<Reply, Refusal>) {
+        let change = ChangeId { term: self.term, number: 99 };
+        let request_id = RequestId::Change { run: RunId(0), change, id, receiver: None };
+        for node in NODES {
+            let promise = Request::Promise { epoch: self.epoch, ranges: Arc::clone(ranges), version: FUTURE };
+            self.receive(&Envelope { request_id, ..envelope(self.leader, node, Body::Request(promise)) });
+            let answer = Envelope { request_id, ..envelope(node, self.leader, Body::Answer(answer.clone())) };
+            self.observe(Observation::Sent { envelope: &answer, number: 0 });
+        }
     }
 
     /// Asserts that the last violation since the last call is of `invariant`, and has `words`.
@@ -212,10 +224,8 @@ fn floor_needs_equal_owners() {
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry { version: FUTURE, value: None, expires: None };
     scene.cluster.world.store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
-    for node in NODES {
-        let promise = Request::Promise { epoch, ranges: ranges.clone(), version: FUTURE };
-        scene.receive(&envelope(leader, node, Body::Request(promise)));
-    }
+    scene.promise(1, &ranges, &Ok(Reply::Done));
+    scene.promise(2, &ranges, &Ok(Reply::Done));
 
     let other = NODES.into_iter().find(|node| ![owner, stranger].contains(node)).unwrap();
     scene.send(leader, other, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
@@ -332,7 +342,7 @@ fn silence_needs_a_fault() {
     let Scene { leader, follower, .. } = scene;
     let (outcome, started) = (ChangeOutcome::Aborted { silent: follower }, scene.cluster.now());
     scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
-    scene.finds("AV-2", "calls a node silent");
+    scene.finds("AV-2", "calls the second silent");
 
     scene.cluster.kill(&scene.cluster.world.label(follower)).unwrap();
     scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
@@ -419,10 +429,151 @@ fn floor_needs_former_owners_to_hand_over() {
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry { version: FUTURE, value: None, expires: None };
     scene.cluster.world.store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
-    for node in NODES {
-        let promise = Request::Promise { epoch, ranges: ranges.clone(), version: FUTURE };
-        scene.receive(&envelope(leader, node, Body::Request(promise)));
-    }
+    scene.promise(1, &ranges, &Ok(Reply::Done));
+    scene.promise(2, &ranges, &Ok(Reply::Done));
     scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
     scene.finds("KV-7", "a former owner");
+}
+
+#[test]
+fn floor_needs_two_kept_promises() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, .. } = scene;
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
+    scene.promise(1, &ranges, &Ok(Reply::Done));
+    scene.promise(1, &ranges, &Ok(Reply::Done));
+    scene.promise(2, &ranges, &Err(Refusal::Recovering));
+    scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
+    scene.finds("KV-7", "the promises of 0 owners");
+}
+
+#[test]
+fn transfer_request_needs_owner_and_page_size() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, stranger, .. } = scene;
+    let key = scene.key.clone();
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
+    scene.cluster.world.config.limits.page_keys = 1;
+    for (to, request, invariant, words) in [
+        (stranger, Request::Page { epoch, ranges: ranges.clone(), after: None, values: true }, "RING-6", "not own"),
+        (stranger, Request::Floors { epoch, ranges: ranges.clone() }, "RING-6", "not own"),
+        (stranger, Request::Digest { epoch, groups: vec![ranges] }, "RING-6", "not own"),
+        (stranger, Request::Confirm { epoch, versions: vec![(key.clone(), FUTURE)] }, "RING-6", "no replica"),
+        (owner, Request::Entries { epoch, keys: vec![key; 2] }, "AV-2", "found 2 keys, expected at most 1"),
+    ] {
+        scene.send(leader, to, Body::Request(request));
+        scene.finds(invariant, words);
+    }
+
+    let page = Request::Page { epoch, ranges: [TokenRange::ALL; 2].into(), after: None, values: false };
+    let change = ChangeId { term: scene.term, number: 0 };
+    let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
+    let envelope = Envelope { request_id, ..envelope(leader, owner, Body::Request(page)) };
+    scene.observe(Observation::Sent { envelope: &envelope, number: 0 });
+    scene.finds("AV-2", "expected a valid frame");
+}
+
+#[test]
+fn expiry_and_promise_need_reported_clocks() {
+    let mut scene = Scene::new();
+    let Scene { leader, epoch, owner, stranger, .. } = scene;
+    let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
+    let digests = || Body::Answer(Ok(Reply::Digests { digests: Vec::new(), now: FUTURE.time }));
+    let expire = || Body::Request(Request::Expire { epoch, by: FUTURE.time });
+
+    scene.send(leader, owner, Body::Request(Request::Promise { epoch, ranges, version: FUTURE }));
+    scene.finds("KV-7", "found 0 clocks");
+    scene.send(owner, leader, digests());
+    scene.send(leader, owner, expire());
+    scene.finds("KV-4", "expected at least 2");
+    scene.send(stranger, leader, digests());
+    scene.send(leader, owner, expire());
+    assert_eq!(caught(&scene.cluster), [""; 0]);
+}
+
+#[test]
+fn transfer_reply_matches_the_store() {
+    let mut scene = Scene::new();
+    let Scene { epoch, owner, .. } = scene;
+    let key = scene.key.clone();
+    let ranges: Arc<[TokenRange]> = [TokenRange::ALL].into();
+    let entry = scene.cluster.world.entry_at(owner, &key).flatten().unwrap();
+    let page = Request::Page { epoch, ranges: ranges.clone(), after: None, values: false };
+    let absorbed = Reply::Absorbed { arrived: 1, fresh: 1, bytes: 6, fresh_bytes: 6, applied: 0 };
+    for (request, reply, invariant, words) in [
+        (page, Reply::Versions { versions: Vec::new(), more: true }, "MOVE-2", "found no keys"),
+        (
+            Request::Entries { epoch, keys: vec![key.clone()] },
+            Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() },
+            "MOVE-2",
+            "found no keys",
+        ),
+        (
+            Request::Confirm { epoch, versions: vec![(key.clone(), FUTURE)] },
+            Reply::Missing { keys: Vec::new(), deleted: Vec::new() },
+            "MOVE-3",
+            "found no keys missing",
+        ),
+        (
+            Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key.clone(), entry)] },
+            absorbed,
+            "STAT-1",
+            "with 0 new ones",
+        ),
+        (Request::Drop { epoch, deleted: vec![(key, FUTURE)] }, Reply::Dropped { dropped: 0 }, "STAT-1", "expected 1"),
+        (
+            Request::Digest { epoch, groups: vec![ranges] },
+            Reply::Digests { digests: vec![RangeDigest::default()], now: Time(0) },
+            "REP-2",
+            "found groups of [0] keys",
+        ),
+    ] {
+        scene.answer(owner, request, Ok(reply));
+        scene.finds(invariant, words);
+    }
+}
+
+#[test]
+fn timer_must_let_the_node_rest() {
+    let mut scene = Scene::new();
+    for _ in 0..=1_000 {
+        scene.cluster.world.now = scene.cluster.now().plus(Time(1));
+        scene.observe(Observation::Playing(&SimEvent::Timer { node: A, generation: 1 }));
+    }
+    scene.finds("AV-2", "never rests");
+}
+
+#[test]
+fn resend_and_silence_need_their_time() {
+    let mut scene = Scene::new();
+    let Scene { leader, follower, term, epoch, .. } = scene;
+    let change = ChangeId { term, number: 99 };
+    let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: None };
+    let request = Envelope { request_id, ..envelope(leader, follower, Body::Request(Request::Restored { epoch })) };
+    for _ in 0..2 {
+        scene.observe(Observation::Sent { envelope: &request, number: 0 });
+    }
+    scene.finds("AV-3", "found a wait of 0 us");
+
+    let ended =
+        NodeEvent::Agent(AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Aborted { silent: follower } });
+    scene.observe(Observation::Reported { node: leader, event: &ended });
+    scene.finds("AV-2", "only answers in time");
+    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
+    scene.observe(Observation::Reported { node: leader, event: &ended });
+    assert_eq!(caught(&scene.cluster), [""; 0]);
+}
+
+/// A timer may send heartbeats and then propose other voters. The watcher sees that proposal only after the heartbeats.
+#[test]
+fn heartbeat_before_unsent_proposal_is_not_judged() {
+    let mut scene = Scene::new();
+    let Scene { leader, term, epoch, .. } = scene;
+    let topology = scene.topology(Epoch(1), &NODES);
+    let earlier = AgentMessage::Election(ElectionMessage::Propose { term, topology, former: Vec::new() });
+    let heartbeat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: Some(epoch) });
+    let mut knowledge = PeerKnowledge::default();
+    knowledge.on_sent(&scene.cluster.world, leader, &earlier, false);
+    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
+    assert_eq!(knowledge.on_sent(&scene.cluster.world, leader, &heartbeat, true), None);
 }
