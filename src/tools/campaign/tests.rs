@@ -106,12 +106,12 @@ fn earlier_request_does_not_change_later_delays() {
 /// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
 /// change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [7_026, 32_069, 93_195, 49, 172],
-    [9_315, 27_133, 89_000, 28, 159],
-    [5_692, 19_339, 82_649, 77, 182],
-    [8_229, 19_583, 95_474, 53, 185],
-    [9_197, 24_604, 97_740, 59, 195],
-    [6_763, 11_805, 98_814, 102, 177],
+    [7_284, 28_928, 87_846, 51, 164],
+    [9_315, 27_130, 89_099, 28, 158],
+    [5_692, 19_339, 82_644, 77, 182],
+    [8_315, 19_117, 93_190, 55, 194],
+    [9_195, 24_530, 97_752, 59, 195],
+    [6_769, 11_795, 98_740, 102, 177],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
@@ -222,6 +222,15 @@ fn rolled_back_node_with_full_disk_confirms_nothing() {
     }
 }
 
+/// The last node leaves while a put waits for its retry.
+#[test]
+fn last_node_may_fail_a_put_early() {
+    let story: Story = "nodes=1,end=3,rare-branches,1,2".parse().unwrap();
+    let outcome = seed_run::play(&story.part_of(&SeedPlan::draw(1_299, Profile::Default, None, 1_000)));
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.answers.contains_key("KV-E201") && outcome.messages == 0, "{:?}", outcome.answers);
+}
+
 /// DET-1 across machines and versions: any engine change that alters a run changes these hashes.
 #[test]
 fn seed_hashes_are_pinned() {
@@ -237,13 +246,13 @@ fn seed_hashes_are_pinned() {
 const PINNED: [&str; 10] = [
     "8a1484bd20b981a8",
     "3940700068ee86b7",
-    "c9c79fcdc31c5dc5",
+    "6166ec338bd0f497",
     "c0462092bf5f5776",
     "2a18242263501362",
-    "2a545c70f2f73cd4",
+    "e1d12797cbda1322",
     "05305110035e7067",
     "d2a60ef3c0c369af",
-    "08b285db03c269d1",
+    "8f8400e106d81780",
     "571b6b08ff7301bf",
 ];
 

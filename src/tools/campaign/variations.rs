@@ -3,10 +3,13 @@
 //! They have a stream of their own, so a seed's plain plan stays the same when one is added. Tests keep seeds that once
 //! found a bug, and play their plain plans.
 
+use std::collections::BTreeSet;
+
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::Profile;
 use crate::api::{Fault, HealScope};
+use crate::cluster::{Trap, TrapEffect};
 use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
 
@@ -34,6 +37,12 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         }
         if rng.below(2) == 0 {
             cut_off_before_changes(plan, rng);
+        }
+        if rng.below(3) == 0 {
+            stall_changes(plan, rng);
+        }
+        if plan.config.nodes == 1 && rng.below(4) == 0 {
+            remove_last_node(plan);
         }
     }
 
@@ -102,6 +111,38 @@ fn cut_off_before_changes(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
+/// Gives each ring change the time to begin, and kills a node at one of its later messages for so long that it falls
+/// silent. Most random changes are refused, since another one runs or a node is down.
+fn stall_changes(plan: &mut SeedPlan, rng: &mut Rng) {
+    let mut from = 0;
+    for _ in 0..MAX_STALLED_CHANGES {
+        let Some(change) = next_ring_change(&plan.steps, from) else { return };
+        let earlier = || plan.steps[..change].iter().flat_map(operations);
+        let killed = earlier().filter_map(|op| if let NemesisOp::Kill { node, .. } = op { Some(node) } else { None });
+        let restarts = BTreeSet::from_iter(killed).into_iter().map(|node| NemesisOp::Restart(node.clone()));
+        let calm = [NemesisOp::Heal(HealScope::All)].into_iter().chain(restarts).map(PlanStep::Nemesis);
+        let calm: Vec<PlanStep> = calm.chain([PlanStep::Advance(STALL_TIME)]).collect();
+
+        let node = match operations(&plan.steps[change]) {
+            [NemesisOp::Join(joiner, _), ..] => joiner.clone(),
+            _ => first_nodes(plan).swap_remove(rng.below(plan.config.nodes as u64) as usize),
+        };
+        let effect = TrapEffect::Kill { power_loss: false, down_for: STALL_TIME };
+        let trap = Trap { node, message: pick(rng, &["absorb", "sync", "confirm", "discard"]), nth: 1, effect };
+
+        // A joiner can get a trap only once it exists.
+        plan.steps.insert(change + 1, PlanStep::Nemesis(NemesisOp::Trap(trap)));
+        from = change + calm.len() + 2;
+        plan.steps.splice(change..change, calm);
+    }
+}
+
+/// Removes the only node while it is empty. The first requests race with that, and keep it if they store a value.
+fn remove_last_node(plan: &mut SeedPlan) {
+    let removal = NemesisOp::Leave { nodes: first_nodes(plan), force: false };
+    plan.steps.splice(..0, [PlanStep::Advance(ELECTION_TIME), PlanStep::Nemesis(removal)]);
+}
+
 /// Turns off all mechanisms but one. Read repair cannot be turned off, so the other two go without gets.
 fn rely_on(plan: &mut SeedPlan, only: Mechanism) {
     plan.only = Some(only);
@@ -161,6 +202,10 @@ fn next_ring_change(steps: &[PlanStep], from: usize) -> Option<usize> {
 
 /// The time in which most elections are over.
 const ELECTION_TIME: Time = Time(2 * Time::SECOND.0);
+/// Longer than a leader waits for a silent node.
+const STALL_TIME: Time = Time(700_000);
+/// Each takes as much virtual time as many requests.
+const MAX_STALLED_CHANGES: usize = 4;
 const LONGER_THAN_A_RUN: Time = Time(1_000_000 * Time::SECOND.0);
 /// A plain plan numbers its values from 1, and has at most a million.
 const FIRST_UNUSED_VALUE: u64 = 1_000_001;
