@@ -254,6 +254,11 @@ impl Cli {
                 "--save requires --seed: it records a single run"
             }
             Some(CliCommand::Simulate(_)) if *nodes == Some(0) => "simulate requires --nodes of at least 1",
+            Some(CliCommand::Simulate(flags))
+                if let Err(problem) = campaign::CampaignConfig::new(flags, *seed, *nodes, false).validate() =>
+            {
+                return Err(problem);
+            }
             Some(CliCommand::Lesson { name, answer }) if save.is_some() && (name.is_none() || answer.is_some()) => {
                 "--save requires a lesson, and cannot be used with --answer"
             }

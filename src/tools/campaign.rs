@@ -35,7 +35,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, seed_run::Violation, story::Story};
 use crate::cluster::Cluster;
-use crate::command::numbers::grouped;
+use crate::command::numbers::{counted, grouped};
 use crate::command::render::{TextStyle, TextWriter};
 use crate::command::{grammar::ArgKind, units};
 
@@ -125,6 +125,14 @@ impl CampaignConfig {
         CampaignConfig { seeds, duration, gate, profile, nodes, ops, story: flags.story.clone(), threads, json }
     }
 
+    /// Checks that the story, if there is one, fits its seed.
+    ///
+    /// # Errors
+    /// Those of [`Story::check`].
+    pub fn validate(&self) -> Result<(), String> {
+        self.story.as_ref().map_or(Ok(()), |story| story.check(&self.whole_plan(*self.seeds.start())))
+    }
+
     fn plan(&self, seed: u64) -> SeedPlan {
         let whole = self.whole_plan(seed);
         match &self.story {
@@ -168,11 +176,11 @@ pub fn run(
     };
     bar.set_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()));
     let campaign = runner::play_all(config, stop, |totals| {
-        let seeds = grouped(totals.seeds);
+        let seeds = counted(totals.seeds, "seed");
         let ops = grouped(totals.ops());
         let faults = grouped(totals.faults());
         bar.set_position(totals.seeds);
-        bar.set_message(format!("{seeds} seeds, {ops} operations, {faults} faults"));
+        bar.set_message(format!("{seeds}, {ops} operations, {faults} faults"));
     });
 
     bar.finish_and_clear();
@@ -221,6 +229,9 @@ fn report_failure(
     let mut page = TextWriter::new(style);
     report::story(&mut page, style.width, [&plan, &small], &traced);
     report::replay(&mut page, config, seed, &story);
+    if config.story.is_none() && stop.load(Ordering::Relaxed) {
+        page.line("shrinking was stopped, so fewer steps may be enough");
+    }
     out.write_all(&page.into_bytes())
 }
 

@@ -43,8 +43,7 @@ fn story_plays_only_its_steps() {
         parsed(out.trim_end())
     };
     assert_eq!(summary("nodes=3,end=999")["ops"], 0);
-    let first_steps = summary("nodes=3,end=999,0,1,2,3,4,5");
-    assert!((1..=6).contains(&first_steps["ops"].as_u64().unwrap_or(0)), "{first_steps}");
+    assert_eq!(summary("nodes=3,end=999,0")["ops"], 1);
 }
 
 #[test]
@@ -69,6 +68,9 @@ fn invalid_arguments_are_rejected() {
         ("--for 10", "a duration above zero"),
         ("--story nodes=3,end=9,4", "--story requires --seed"),
         ("--seed 2 --story 4", "expected the story"),
+        ("--seed 2 --ops 5 --story nodes=3,end=999,500", "--story names step 500"),
+        ("--seed 2 --story nodes=3,end=9,plan=1", "--story belongs to another run"),
+        ("--seed 2 --story nodes=3,end=0,0", "--story names step 0"),
         ("--nodes 0", "requires --nodes of at least 1"),
         ("--sync always", "simulate does not take --sync"),
         ("--profile nonsense", "possible values: default"),

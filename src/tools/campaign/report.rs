@@ -28,8 +28,8 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     }
     page.lead(&format!("{seeds}, profile {}", config.profile.name()));
 
-    page.line(&format!("{} operations: {}", grouped(totals.ops()), ranked(&totals.answers)));
-    page.line(&format!("{} faults: {}", grouped(totals.faults()), ranked(&totals.faults)));
+    page.line(&format!("{}: {}", counted(totals.ops(), "operation"), ranked(&totals.answers)));
+    page.line(&format!("{}: {}", counted(totals.faults(), "fault"), ranked(&totals.faults)));
     page.line(&format!("recovery actions: {}", ranked(&totals.mended)));
     let probes = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
     page.line(&format!("{} of {} probes: {}", totals.probes.len(), Probe::ALL.len(), ranked(&probes)));
@@ -40,8 +40,8 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     if let Some(mean) = totals.latency_us.checked_div(successes) {
         page.line(&format!("mean latency of a success: {}", timespan(Time(mean))));
     }
-    let [messages, terms, checks] = [totals.messages, totals.terms, totals.checks].map(grouped);
-    page.line(&format!("{messages} messages, {terms} terms, {checks} checks"));
+    let work = [counted(totals.messages, "message"), counted(totals.terms, "term"), counted(totals.checks, "check")];
+    page.line(&work.join(", "));
     if totals.stranded > 0 {
         let why = "most voters' logs were damaged, and those voters could not be removed";
         page.line(&format!("{} ended without a leader: {why}", grouped(totals.stranded)));
@@ -120,11 +120,12 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     let Some(violation) = &run.violation else { return };
     let [_, small] = plans;
     let [before, after] = plans.map(|plan| {
-        let faults = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
-        format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(faults as u64, "fault"))
+        let others = plan.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count();
+        format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(others as u64, "other step"))
     });
     let ClusterConfig { nodes, replicas: copies, vnodes, sync, recover_prefix, .. } = small.config;
-    let cluster = format!("{nodes} nodes, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
+    let nodes = counted(nodes as u64, "node");
+    let cluster = format!("{nodes}, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     let only = match small.only {
         Some(Mechanism::Hints) => ", without repair",
@@ -146,11 +147,12 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         }
     }
 
-    if let Some((key, messages)) = &run.messages_about {
+    let Some((key, messages)) = &run.messages_about else { return };
+    let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= violation.at).cloned());
+    if !before.is_empty() {
         page.line("");
         page.line(&format!("the last messages about {key}:"));
         page.line("");
-        let before = Vec::from_iter(messages.iter().filter(|message| message.sent <= violation.at).cloned());
         let last = &before[before.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
         render::diagram(page, &Vec::from_iter(nodes), last, Time(0), width);

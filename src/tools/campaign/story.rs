@@ -5,6 +5,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::plan::{PlanStep, SeedPlan};
 use crate::types::MAX_NODES;
 
@@ -13,6 +15,8 @@ use crate::types::MAX_NODES;
 pub struct Story {
     /// The number of nodes at the start.
     pub nodes: usize,
+    /// The checksum of the plan whose steps it names. A story that was written by hand may have none.
+    pub plan: Option<u32>,
     /// The first step that is not played.
     pub end: usize,
     /// False to turn the plan's rare branches off.
@@ -28,10 +32,27 @@ impl Story {
     pub fn of(plan: &SeedPlan) -> Story {
         Story {
             nodes: plan.config.nodes,
+            plan: Some(checksum(plan)),
             end: plan.steps.len(),
             has_rare_branches: plan.config.rare_branches,
             has_outage: plan.outage.is_some(),
             actions: (0..plan.steps.len()).filter(|number| is_action(&plan.steps[*number])).collect(),
+        }
+    }
+
+    /// Checks that it is a part of `plan`.
+    ///
+    /// # Errors
+    /// It was made for another plan, or names a step that is no request, fault or admin command before its end.
+    pub fn check(&self, plan: &SeedPlan) -> Result<(), String> {
+        if self.plan.is_some_and(|own| own != checksum(plan)) {
+            let remedy = "use the whole command that was printed with it, and the same version of kvsim";
+            return Err(format!("--story belongs to another run: {remedy}"));
+        }
+        let is_known = |number: &&usize| **number < self.end && plan.steps.get(**number).is_some_and(is_action);
+        match self.actions.iter().find(|number| !is_known(number)) {
+            Some(number) => Err(format!("--story names step {number}, which is no request or fault before its end")),
+            None => Ok(()),
         }
     }
 
@@ -57,14 +78,22 @@ impl Story {
     }
 }
 
+/// Hashes the steps of a plan. They depend on the seed, the flags and the version of kvsim.
+fn checksum(plan: &SeedPlan) -> u32 {
+    plan.steps.iter().fold(0, |hash, step| xxh3_64_with_seed(step.to_string().as_bytes(), hash)) as u32
+}
+
 fn is_action(step: &PlanStep) -> bool {
     matches!(step, PlanStep::Request(_) | PlanStep::Nemesis(_))
 }
 
-/// Writes one word without spaces, such as `nodes=3,end=240,outage,17,230`.
+/// Writes one word without spaces, such as `nodes=3,end=240,plan=5f3a90c1,outage,17,230`.
 impl fmt::Display for Story {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "nodes={},end={}", self.nodes, self.end)?;
+        if let Some(checksum) = self.plan {
+            write!(f, ",plan={checksum:08x}")?;
+        }
         for (word, _) in [(RARE_BRANCHES, self.has_rare_branches), (OUTAGE, self.has_outage)].iter().filter(|it| it.1) {
             write!(f, ",{word}")?;
         }
@@ -86,11 +115,14 @@ fn parse(text: &str) -> Option<Story> {
     let nodes = setting("nodes=").filter(|nodes| (1..=MAX_NODES).contains(nodes))?;
     let end = setting("end=")?;
 
-    let mut story = Story { nodes, end, has_rare_branches: false, has_outage: false, actions: Vec::new() };
+    let mut story = Story { nodes, plan: None, end, has_rare_branches: false, has_outage: false, actions: Vec::new() };
     for word in words {
         match word {
             RARE_BRANCHES => story.has_rare_branches = true,
             OUTAGE => story.has_outage = true,
+            _ if let Some(digits) = word.strip_prefix("plan=") => {
+                story.plan = Some(u32::from_str_radix(digits, 16).ok()?)
+            }
             number => story.actions.push(number.parse().ok()?),
         }
     }

@@ -454,7 +454,7 @@ fn failure_report_matches_snapshot() {
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     to reproduce: kvsim simulate --seed 5 --profile network --ops 30
-    shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
+    shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
             0 us  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss

@@ -42,7 +42,8 @@ fn shrink_removes_irrelevant_steps() {
 
 #[test]
 fn story_is_read_as_it_is_written() {
-    let story = Story { nodes: 3, end: 240, has_rare_branches: true, has_outage: true, actions: vec![17, 230] };
+    let story =
+        Story { nodes: 3, plan: None, end: 240, has_rare_branches: true, has_outage: true, actions: vec![17, 230] };
     assert_eq!(story.to_string(), "nodes=3,end=240,rare-branches,outage,17,230");
     assert_eq!(story.to_string().parse(), Ok(story));
     for wrong in ["", "17,230", "nodes=0,end=1", "nodes=3", "nodes=3,end=1,x", "nodes=3,end=1,"] {
@@ -90,4 +91,12 @@ fn shrink_reaches_minimal_plan() {
     let play = fails(|plan| even.iter().all(|step| plan.steps.contains(step)));
     let plan = SeedPlan { steps: (0..100).map(restart).collect(), ..plan() };
     assert_eq!(shrunk(&plan, &play).part_of(&plan).steps, even);
+}
+
+#[test]
+fn printed_story_fits_only_its_plan() {
+    let [plan, longer] = [50, 51].map(|ops| SeedPlan::draw(1, Profile::Network, None, ops));
+    let story: Story = Story::of(&plan).to_string().parse().unwrap();
+    assert_eq!(story.check(&plan), Ok(()));
+    assert!(story.check(&longer).is_err_and(|problem| problem.contains("another run")));
 }
