@@ -222,6 +222,18 @@ fn rolled_back_node_with_full_disk_confirms_nothing() {
     }
 }
 
+/// After a repair, the replica whose clock is ahead has purged an expired value, and the other has not yet.
+#[test]
+fn replicas_purge_in_their_own_time() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(5_086, Profile::Skew, None, 1_000)).violation, None);
+}
+
+/// Both nodes that have confirmed a delete are removed by force, and a read comes before that change has ended.
+#[test]
+fn removed_quorum_takes_its_writes_along() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(20_000_734, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// The last node leaves while a put waits for its retry.
 #[test]
 fn last_node_may_fail_a_put_early() {

@@ -197,7 +197,14 @@ impl CopyCensus<'_> {
 
     /// REP-2: checks that the replicas of a key are equal.
     fn check_equal(&self, key: &Key) -> Option<String> {
-        let versions: BTreeSet<Option<Version>> = self.readable(key).map(|node| self.version(node, key)).collect();
+        // Each replica purges a tombstone or an expired value in its own time, once a floor covers it.
+        let newest = self.copies(key).map(|(_, version)| version).max()?;
+        let is_gone = self.acks.get(key).is_some_and(|it| it.may_be_deleted_since(newest, self.world.latest_clock()));
+        let has_purged = |node: &NodeId| {
+            is_gone && self.world.sound_replica(*node).is_some_and(|it| it.knows_deleted(key, newest).is_some())
+        };
+        let keeping = self.readable(key).filter(|node| !has_purged(node));
+        let versions: BTreeSet<Option<Version>> = keeping.map(|node| self.version(node, key)).collect();
         (versions.len() > 1).then(|| {
             let copy =
                 |node: NodeId| format!("{} on {}", shown_version(self.version(node, key)), self.world.label(node));

@@ -101,12 +101,14 @@ impl Checkers {
 
     /// KV-3: checks that the version which a read has `found` is not stale.
     pub fn on_found(&mut self, world: &World, id: OperationId, node: NodeId, key: &Key, found: Option<Version>) {
+        let is_removed = self.is_quorum_being_removed(world, id, key);
         // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by too many power losses.
         let is_excused = |bound| {
             let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
             let now = world.latest_clock();
             // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
             bound > write.version
+                || is_removed
                 || bound <= world.topology.record().cleared_before
                 || (found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now)))
                 || self.acks.has_lost_majority(key, write, bound)
@@ -114,6 +116,20 @@ impl Checkers {
         if !world.is_served {
             self.violations.report(world, self.values.on_found(id.0, key, node, found, is_excused));
         }
+    }
+
+    /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The history learns of
+    /// that loss only when the change ends.
+    fn is_quorum_being_removed(&self, world: &World, read: OperationId, key: &Key) -> bool {
+        let dead = &world.topology.record().dead;
+        if dead.is_empty() {
+            return false;
+        }
+        let Some(bound) = self.values.settled_before(read.0) else { return false };
+        let is_gone = |node: &&NodeId| {
+            (dead.contains(node) && self.has_held(**node, key, bound)) || self.acks.has_lost(**node, key, bound)
+        };
+        world.nodes.keys().filter(is_gone).count() >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
     }
 
     /// KV-11: checks that a client was answered in time.
