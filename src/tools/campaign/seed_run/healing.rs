@@ -73,6 +73,9 @@ impl SeedRun<'_> {
         if let Err(error) = self.cluster.add_node("last", 1.0) {
             return violation("MOVE-4", "a join after healing", an_error(error), "success");
         }
+        if !self.cluster.world().ring_members().iter().any(|member| &*member.label == "last") {
+            return violation("MOVE-4", "a join that has succeeded", "a ring without that node", "it a member");
+        }
         self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && convergence::is_agreed(run.cluster.world()))?;
         self.check()?;
 
