@@ -195,6 +195,7 @@ fn duplicate_or_invalid_server_is_not_added() {
     assert_eq!(code(store.add_server("NODE2")), "KV-E134");
     for label in ["", "../x", "-x", "a b", "lock", &"x".repeat(64)] {
         assert_eq!(code(store.add_server(label)), "KV-E132", "{label}");
+        assert_eq!(code(store.try_add_server(label)), "KV-E132", "{label}");
         assert!(!store.remove_server(label).unwrap());
     }
     assert!(!store.remove_server("NODE2").unwrap(), "names are as they are spelled");
