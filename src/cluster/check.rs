@@ -44,6 +44,8 @@ pub(in crate::cluster) struct Checkers {
     last_put: Time,
     /// The time at which no version is ahead any more because of a clear from the future.
     clear_outlived: Time,
+    /// The nodes that a forced removal has taken out of the ring, until their data is written off.
+    removed_by_force: Vec<NodeId>,
     pub acks: AckHistory,
     /// The last topology whose ring was checked, and the result.
     checked_ring: Option<(Arc<Topology>, CheckReport)>,

@@ -130,6 +130,7 @@ impl Checkers {
 
         match (before.stage(), world.topology.stage()) {
             (Some(Stage::Retiring), None) => {
+                self.removed_by_force.clone_from(&before.record().dead);
                 self.acks.on_moved(|key| move_of(before, key).map(|to| to.old.without(&to.new)))
             }
             (Some(_), None) => self.acks.on_aborted(|key| move_of(before, key).map(|to| to.new.without(&to.old))),
@@ -139,6 +140,7 @@ impl Checkers {
 
     /// Gives up the data of nodes that are removed by force. Returns the keys whose newest version is lost, sorted.
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
+        self.removed_by_force.clear();
         let remaining = world.newest_versions(nodes);
         self.on_forced_removal(world, nodes, &remaining);
 

@@ -119,15 +119,17 @@ impl Checkers {
     }
 
     /// Returns true if a forced removal is taking a quorum of the copies that a read must find. The history learns of
-    /// that loss only when the change ends.
+    /// that loss only when the change ends, which is some time after its last commit.
     fn is_quorum_being_removed(&self, world: &World, read: OperationId, key: &Key) -> bool {
         let dead = &world.topology.record().dead;
-        if dead.is_empty() {
+        let has_left = |node: &NodeId| self.removed_by_force.contains(node);
+        if dead.is_empty() && self.removed_by_force.is_empty() {
             return false;
         }
         let Some(bound) = self.values.settled_before(read.0) else { return false };
         let is_gone = |node: &&NodeId| {
-            (dead.contains(node) && self.has_held(**node, key, bound)) || self.acks.has_lost(**node, key, bound)
+            ((dead.contains(node) || has_left(node)) && self.has_held(**node, key, bound))
+                || self.acks.has_lost(**node, key, bound)
         };
         world.nodes.keys().filter(is_gone).count() >= asked(Level::Quorum, world.topology.ring().owners(key.token()))
     }
