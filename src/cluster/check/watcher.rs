@@ -415,7 +415,7 @@ impl Watcher {
     }
 }
 
-/// AV-2: checks that a socket would carry a message of a change. Only those have lists, which must be in order.
+/// AV-2: checks that a socket would carry a message of a change. Its ranges must be in order, and its floors valid.
 fn check_frame(envelope: &Envelope) -> Option<Finding> {
     let error = envelope.encode(&mut Vec::new()).err()?;
     let subject = format!("sends '{}'", envelope.name());

@@ -151,7 +151,10 @@ fn missing(world: &World, node: NodeId, versions: &[(Key, Version)]) -> Option<R
 
 fn absorbed(world: &World, node: NodeId, entries: &[(Key, Entry)]) -> Option<Reply> {
     let replica = world.sound_replica(node)?;
-    let (mut arrived, mut bytes, mut fresh, mut fresh_bytes) = (0, 0, 0, 0);
+    let mut arrived = 0;
+    let mut bytes = 0;
+    let mut fresh = 0;
+    let mut fresh_bytes = 0;
     for (key, entry) in entries.iter().filter(|(key, entry)| replica.knows_deleted(key, entry.version).is_none()) {
         let Some(value) = &entry.value else { continue };
         let size = (key.bytes().len() + value.len()) as u64;
