@@ -31,7 +31,7 @@ use std::sync::Arc;
 use self::rebalance::Rebalance;
 use self::rejoin::{Rejoin, RejoinKind};
 use self::repair::Repair;
-pub(crate) use self::run::RESEND_AFTER;
+pub use self::run::RESEND_AFTER;
 use self::run::{ChangePhase, ChangeRun};
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;
