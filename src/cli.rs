@@ -46,8 +46,9 @@ pub fn main() -> ExitCode {
 pub fn command() -> Command {
     Cli::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
         let unsupported = shared::unsupported_flags(action.get_name());
-        // clap would list the shared flag, unless the subcommand has a hidden flag of the same name.
-        action.args(unsupported.into_iter().map(|flag| flag.hide(true)))
+        let reworded = shared::reworded_flags(action.get_name());
+        // clap lists a shared flag as it is defined, unless the subcommand has a flag of the same name.
+        action.args(unsupported.into_iter().map(|flag| flag.hide(true))).args(reworded)
     })
 }
 

@@ -269,6 +269,24 @@ pub(super) fn unsupported_flags(subcommand: &str) -> Vec<Arg> {
     shared.get_arguments().filter(|flag| !supports(subcommand, flag.get_id().as_str())).cloned().collect()
 }
 
+/// Returns the definitions of the shared flags whose general help is untrue for a subcommand, each with its own help.
+pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
+    let reword = |flag: &Arg| {
+        let help = match (subcommand, flag.get_id().as_str()) {
+            ("simulate", "nodes") => "Number of nodes at the start [default: 1 to 6, drawn from each seed]",
+            ("simulate", "seed") => "Run only this seed",
+            ("simulate", "save") => {
+                "With --seed: save the run as a replay page (.html), events (.jsonl) or a picture (.svg)"
+            }
+            ("benchmark", "nodes") => "Number of nodes [default: 5]",
+            ("check", "save") => "Save the verdict as a page (.html)",
+            _ => return None,
+        };
+        Some(flag.clone().help(help))
+    };
+    SharedFlags::augment_args(Command::new("shared")).get_arguments().filter_map(reword).collect()
+}
+
 /// Returns the error for the first shared flag that was given to a subcommand which does not support it.
 pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
     let (subcommand, inner) = match matches.subcommand() {

@@ -189,6 +189,15 @@ fn help_fits_80_columns() {
 }
 
 #[test]
+fn shared_flags_have_help_for_their_subcommand() {
+    let help = |subcommand| Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ");
+    assert!(help("simulate").contains("drawn from each seed") && !help("simulate").contains(".kvsim"));
+    assert!(help("check").contains("(.html)") && !help("check").contains(".svg"));
+    assert!(!help("benchmark").contains("0 for none"));
+    assert!(help("run").contains("0 for none") && help("run").contains(".kvsim"));
+}
+
+#[test]
 fn demo_flag_with_number_suggests_subcommand() {
     let refused = kvsim(&std::env::temp_dir()).args(["--demo", "3"]).output().expect("the program");
     assert!(text(&refused.stderr).ends_with("kvsim demo 3\n"), "{}", text(&refused.stderr));
