@@ -121,11 +121,9 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
     // The campaign reports a panic as the failure of its seed, so the default hook need not print it.
     std::panic::set_hook(Box::new(|_| {}));
 
-    match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
-        Ok(CampaignStatus::Stopped) => Ok(SessionStatus::Interrupted),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Failed),
-        Err(error) => Err(error),
-        Ok(status) => Ok(SessionStatus::of(matches!(status, CampaignStatus::Clean))),
+    match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
+        CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
+        status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),
     }
 }
 

@@ -33,7 +33,7 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, seed_run::Violation, story::Story};
+use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, runner::Campaign, seed_run::Violation, story::Story};
 use crate::cluster::Cluster;
 use crate::command::numbers::{counted, grouped};
 use crate::command::render::{TextStyle, TextWriter};
@@ -162,7 +162,7 @@ pub enum CampaignStatus {
 /// Plays a campaign. Setting `stop` ends it after the seeds under way.
 ///
 /// The summary goes to `out`. So does the report of a failing seed, except with JSON: then it goes to `err`. A progress bar
-/// is drawn on standard error if that is a terminal.
+/// is drawn on standard error if that is a terminal. A reader that stops early, such as `head`, does not change the status.
 pub fn run(
     config: &CampaignConfig,
     style: TextStyle,
@@ -185,18 +185,31 @@ pub fn run(
 
     bar.finish_and_clear();
 
+    match report_campaign(config, style, &campaign, stop, out, err) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
+        _ => Ok(campaign.status()),
+    }
+}
+
+fn report_campaign(
+    config: &CampaignConfig,
+    style: TextStyle,
+    campaign: &Campaign,
+    stop: &AtomicBool,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> io::Result<()> {
     if let Some((seed, violation)) = &campaign.failed {
         report_failure(config, style, *seed, violation, stop, if config.json { err } else { &mut *out })?;
     }
     if config.json {
-        out.write_all(&report::json(config, &campaign))?;
+        out.write_all(&report::json(config, campaign))?;
     } else {
         let mut page = TextWriter::new(style);
-        report::text(&mut page, config, &campaign);
+        report::text(&mut page, config, campaign);
         out.write_all(&page.into_bytes())?;
     }
-    out.flush()?;
-    Ok(campaign.status())
+    out.flush()
 }
 
 /// Prints the violation and its seed at once, and the shrunk run when it is found.

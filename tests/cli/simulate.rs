@@ -90,3 +90,13 @@ fn smallest_clusters_pass_campaigns() {
         assert_eq!(code, Some(0), "{out}{said}");
     }
 }
+
+/// A script could not tell the exit code 1 from a violation.
+#[test]
+fn closed_pipe_keeps_the_exit_code() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    let status = program.args(["simulate", "--seed", "3", "--ops", "10"]).stdout(writer).status().unwrap();
+    assert_eq!(status.code(), Some(0));
+}
