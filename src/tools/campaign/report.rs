@@ -136,7 +136,8 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
     page.line("");
 
     let planned = run.step_times.iter().zip(&small.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));
-    let steps = planned.map(|(at, step)| (*at, step.to_string())).chain(run.healing.iter().cloned());
+    let turn = run.healing.first().map(|(at, _)| (*at, "(the steps have ended; the cluster must recover)".to_owned()));
+    let steps = planned.map(|(at, step)| (*at, step.to_string())).chain(turn).chain(run.healing.iter().cloned());
     // A violation may be found long after it happened. The steps in between did not lead to it.
     let leading = steps.filter(|(at, _)| *at <= violation.at);
     for (at, text) in leading.chain([(violation.at, violation.what.clone())]) {

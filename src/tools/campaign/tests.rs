@@ -473,6 +473,7 @@ fn failure_report_matches_snapshot() {
             0 us  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss
           1.5 ms  get quorum1 --consistency quorum
+          1.5 ms  (the steps have ended; the cluster must recover)
           1.5 ms  heal all
           1.5 ms  the other nodes must now continue without node2
           1.5 ms  wait for a leader, equal replicas, no hints and merged logs
