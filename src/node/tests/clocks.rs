@@ -57,6 +57,33 @@ fn first_request_detects_clock_step() {
     assert_eq!(net.node(1).clock.future(), Some(before));
 }
 
+#[test]
+fn first_message_detects_clock_step() {
+    let mut net = Net::of(3, 1);
+    net.begin_get(2, "apple", Level::All);
+    let request = take_messages(net.node(2)).into_iter().find(|envelope| envelope.to == NodeId(1)).unwrap();
+    let before = net.now().wall;
+    net.set_clock_back();
+    let now = net.now();
+    net.node(1).receive(&now, request);
+    assert_eq!(net.node(1).clock.future(), Some(before));
+}
+
+/// The coordinator is no replica of the key, so only the replies to its read tell it the version.
+#[test]
+fn put_is_above_what_its_coordinator_has_read() {
+    let mut net = Net::of(5, 1);
+    let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
+    let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
+    let now = net.now();
+    let ahead = Version { time: now.shared.plus(Time(300_000)), ..Version::ZERO };
+    net.node(strangers[0]).clock.observe(now.shared, ahead);
+    assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
+    assert_eq!(net.get(strangers[1], "apple", Level::Quorum).as_deref(), Some("before"));
+    assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
+    assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
+}
+
 /// The step is too small for the node to notice, but it puts the clock's last version into the future.
 #[test]
 fn clear_after_small_step_is_above_earlier_versions() {

@@ -237,6 +237,27 @@ fn rollback_to_backup_is_detected() {
     assert_eq!(net.node(2).replica().condition(), Default::default());
 }
 
+/// The leader may have counted pages that the old run has confirmed and the rollback has taken.
+#[test]
+fn rolled_back_node_becomes_a_new_run() {
+    let mut net = Net::of(3, 8);
+    let (now, old) = (net.now(), net.node(2).run());
+    net.node(2).on_rolled_back(&now, NodeId(1));
+    assert_ne!(net.node(2).run(), old);
+}
+
+#[test]
+fn detected_rollback_survives_a_crash() {
+    let mut net = Net::of(3, 8);
+    let now = net.now();
+    net.node(2).on_rolled_back(&now, NodeId(1));
+    assert_eq!(net.node(2).begin_commit(), Some(Durability::Synced));
+    net.node(2).commit(|| now);
+    let disk = net.back_up(2);
+    net.start_on(2, disk);
+    assert!(net.is_recovering(2) && net.node(2).agent().election().has_lost_vote());
+}
+
 /// The same holds for a power loss.
 #[test]
 fn restart_is_not_mistaken_for_rollback() {

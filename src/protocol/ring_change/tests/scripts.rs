@@ -59,6 +59,8 @@ enum Command {
     HandOff(u32),
     /// Starts [`Change::Restore`].
     Restore(u32),
+    /// Starts [`RingChange::restore_online`].
+    RestoreOnline(u32),
     /// Forgets the change, and resumes it from the published topology as a new leader would.
     Resume,
     /// Runs the change to its end, or `until` it is about to send a request that begins with this text.
@@ -110,6 +112,9 @@ impl Scripted for Driver {
             }
             Command::HandOff(node) => self.start(Change::HandOff(NodeId(node))),
             Command::Restore(node) => self.start(Change::Restore(NodeId(node))),
+            Command::RestoreOnline(node) => {
+                self.lead(RingChange::restore_online(self.topology(), NodeId(node), Time(0)));
+            }
             Command::Resume => self.lead(RingChange::resume(self.topology(), Time(0))),
             Command::Run { until } => return self.drive(until.as_deref()),
         }
