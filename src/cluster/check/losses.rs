@@ -126,6 +126,7 @@ impl Checkers {
         }
         if world.topology.nodes().is_empty() {
             self.acks.on_emptied(world.latest_clock());
+            self.forget_lost_writes();
         }
 
         match (before.stage(), world.topology.stage()) {
@@ -147,7 +148,13 @@ impl Checkers {
         let mut lost: Vec<Key> =
             nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
         lost.sort_unstable();
+        self.forget_lost_writes();
         lost
+    }
+
+    /// Keeps KV-3 from asking for the writes that the ack history has just given up.
+    fn forget_lost_writes(&mut self) {
+        self.values.forget_lost(|key, version| self.acks.newest(key).is_some_and(|write| write.version >= version));
     }
 }
 

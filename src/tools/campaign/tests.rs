@@ -228,10 +228,11 @@ fn replicas_purge_in_their_own_time() {
     assert_eq!(seed_run::play(&SeedPlan::draw(5_086, Profile::Skew, None, 1_000)).violation, None);
 }
 
-/// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended.
+/// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended. In the
+/// last seed it comes later, together with the next put.
 #[test]
 fn removed_quorum_takes_its_writes_along() {
-    for seed in [20_000_734, 20_122_719] {
+    for seed in [20_000_734, 20_122_719, 20_126_278] {
         assert_eq!(seed_run::play(&SeedPlan::draw(seed, Profile::Default, None, 1_000)).violation, None);
     }
 }

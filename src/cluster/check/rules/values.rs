@@ -49,6 +49,13 @@ impl ValueChecker {
         self.logged.remove(&node);
     }
 
+    /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
+    pub fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
+        let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
+        let lost: BTreeSet<Version> = lost.map(|(_, version)| version).collect();
+        self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
+    }
+
     /// Returns the newest version that was acknowledged at a majority before an operation at a majority began.
     pub fn settled_before(&self, operation: u64) -> Option<Version> {
         self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))

@@ -108,3 +108,15 @@ fn new_version_must_exceed_coordinator_versions() {
     assert_eq!(checker.on_new_version(A, at(7), None).map(|finding| finding.invariant), Some("KV-10"));
     assert_eq!(checker.on_new_version(B, at(5), None), None);
 }
+
+#[test]
+fn only_lost_writes_are_forgotten() {
+    for (is_kept, expected) in [(true, Some("KV-3")), (false, None)] {
+        let mut checker = ValueChecker::default();
+        stored(&mut checker, 5, Level::Quorum, 3);
+        checker.on_request(1, &key(), Level::Quorum, None);
+        checker.forget_lost(|_, _| is_kept);
+        checker.on_request(2, &key(), Level::Quorum, None);
+        assert_eq!([1, 2].map(|read| found(&mut checker, read, 4)), [expected; 2]);
+    }
+}
