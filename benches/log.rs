@@ -14,7 +14,7 @@ use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Version};
 fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let key = Key::new(format!("key{number:09}").into_bytes()).expect("a short key");
-    RecordBody::Version { key, entry: Entry { value: Some(vec![7; 100].into()), version, expires: None } }
+    RecordBody::Version { key, entry: Entry::new(Some(vec![7; 100].into()), version, None) }
 }
 
 fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Log, Vec<Location>) {

@@ -28,7 +28,7 @@ fn read_plan(next: Option<Need>) -> ReadPlan {
 
 fn entry(time: u64) -> Entry {
     let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some([0u8; 100].as_slice().into()), version, expires: None }
+    Entry::new(Some([0u8; 100].as_slice().into()), version, None)
 }
 
 /// Plays `operation` to its end; `answer` is what a replica says.

@@ -26,7 +26,7 @@ fn key(number: u64) -> Key {
 
 fn entry(time: u64) -> Entry {
     let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some(Arc::from([7; 100].as_slice())), version, expires: None }
+    Entry::new(Some(Arc::from([7; 100].as_slice())), version, None)
 }
 
 fn put(store: &Store, key: &Key, entry: &Entry) -> PutResult {

@@ -194,6 +194,12 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns the entry of a plain put or delete.
+    #[inline]
+    pub const fn new(value: Option<Value>, version: Version, expires: Option<Time>) -> Entry {
+        Entry { value, version, expires }
+    }
+
     /// Returns `true` if this entry replaces `other`.
     ///
     /// The newer version wins. At equal versions a tombstone beats a value, then the larger bytes win, then the later

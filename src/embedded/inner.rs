@@ -105,7 +105,7 @@ impl StoreInner {
     /// Returns an entry whose version is above all earlier ones.
     pub fn entry(&self, value: Option<Value>, ttl: Option<Time>) -> Entry {
         let version = self.driver.clock().version();
-        Entry { value, version, expires: ttl.map(|ttl| version.time.plus(ttl)) }
+        Entry::new(value, version, ttl.map(|ttl| version.time.plus(ttl)))
     }
 
     /// Writes one entry. The caller must hold the key's stripe.

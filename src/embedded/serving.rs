@@ -222,7 +222,7 @@ impl ExclusiveBatch<'_> {
     }
 
     fn with_version(&self, BatchWrite { key, value, expires }: BatchWrite) -> (Key, Entry) {
-        (key, Entry { value, version: self.inner.driver.clock().version(), expires })
+        (key, Entry::new(value, self.inner.driver.clock().version(), expires))
     }
 }
 

@@ -245,7 +245,7 @@ impl Node {
         }
 
         let version = self.clock.next_above(now.shared, above.max(now.newest));
-        let entry = Entry { value, version, expires };
+        let entry = Entry::new(value, version, expires);
         if self.is_observed {
             self.emit(NodeEvent::Versioned {
                 operation: task.operation,

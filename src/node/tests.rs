@@ -264,7 +264,7 @@ impl Net {
     /// Returns a version that no replica has.
     fn apple(&self) -> (Key, Entry) {
         let version = Version { time: self.now().wall, ..Version::ZERO };
-        (Key::new("apple").unwrap(), Entry { value: Some(b"1".as_slice().into()), version, expires: None })
+        (Key::new("apple").unwrap(), Entry::new(Some(b"1".as_slice().into()), version, None))
     }
 
     fn leader(&self) -> u32 {

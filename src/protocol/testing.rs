@@ -86,7 +86,7 @@ pub fn version(time: u64) -> Version {
 
 /// Returns an entry with a value, and the [`version`] of `time`.
 pub fn entry(time: u64) -> Entry {
-    Entry { value: Some(time.to_be_bytes().as_slice().into()), version: version(time), expires: None }
+    Entry::new(Some(time.to_be_bytes().as_slice().into()), version(time), None)
 }
 
 /// Formats items as `1,2,3`.

@@ -301,7 +301,7 @@ fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
     let length = usize::from(bytes.try_get_u16_le()?);
     let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::RecordBody)?;
     let value = if flags & HAS_VALUE == 0 { None } else { Some(take(bytes).into()) };
-    Ok(RecordBody::Version { key, entry: Entry { value, version, expires } })
+    Ok(RecordBody::Version { key, entry: Entry::new(value, version, expires) })
 }
 
 /// Writes the 16 bytes of a version. Digests hash the same bytes.

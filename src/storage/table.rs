@@ -54,7 +54,7 @@ impl Slot {
 
     /// Returns the whole entry, given its value.
     pub fn entry(&self, value: Option<Value>) -> Entry {
-        Entry { value, version: self.version, expires: self.expires }
+        Entry::new(value, self.version, self.expires)
     }
 }
 

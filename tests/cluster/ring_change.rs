@@ -224,7 +224,7 @@ fn key(n: u32) -> Key {
 
 fn entry(age: u32) -> Entry {
     let version = Version { time: Time(u64::from(age)), coordinator: NodeId(0), counter: 0 };
-    Entry { value: Some(format!("value-{age}").into_bytes().into()), version, expires: None }
+    Entry::new(Some(format!("value-{age}").into_bytes().into()), version, None)
 }
 
 fn copied(moved: &TransferStats) -> u64 {

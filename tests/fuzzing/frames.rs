@@ -128,7 +128,7 @@ fn key(supply: &mut Supply<'_>) -> Key {
 
 fn entry(supply: &mut Supply<'_>) -> Entry {
     let version = Version { time: Time(supply.number()), coordinator: NodeId(1), counter: 0 };
-    Entry { value: supply.flag().then(|| supply.chunk().into()), version, expires: None }
+    Entry::new(supply.flag().then(|| supply.chunk().into()), version, None)
 }
 
 const KIND_AT: usize = 4;

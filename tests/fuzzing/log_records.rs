@@ -148,7 +148,7 @@ fn write(store: &Store, supply: &mut Supply<'_>) {
             kind => {
                 let key = Key::new(vec![b'a' + (supply.byte() & 7)]).expect("one byte");
                 let value = (kind > 7).then(|| supply.chunk().into());
-                let entry = Entry { value, version, expires: supply.flag().then_some(Time(time + 5)) };
+                let entry = Entry::new(value, version, supply.flag().then_some(Time(time + 5)));
                 match store.put(epoch, &key, &entry) {
                     Ok(PutResult::Applied { position, .. }) => Ok(position),
                     _ => continue,

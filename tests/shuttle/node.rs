@@ -271,7 +271,7 @@ fn topology(epoch: u64) -> Arc<Topology> {
 
 /// A version whose value tells its version.
 fn entry(version: Version) -> Entry {
-    Entry { value: Some(Value::from(version.to_string().into_bytes())), version, expires: None }
+    Entry::new(Some(Value::from(version.to_string().into_bytes())), version, None)
 }
 
 fn key(number: usize) -> Key {

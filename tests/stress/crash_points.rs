@@ -376,7 +376,7 @@ fn version(time: u64) -> Version {
 }
 
 fn entry(time: u64) -> Entry {
-    Entry { value: Some(vec![time as u8; time as usize % 13].into()), version: version(time), expires: None }
+    Entry::new(Some(vec![time as u8; time as usize % 13].into()), version(time), None)
 }
 
 const LOWER: &[TokenRange] = &[TokenRange { first: Token(0), last: Token((1 << 62) - 1) }];

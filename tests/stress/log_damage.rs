@@ -234,7 +234,10 @@ fn body(rng: &mut Rng) -> RecordBody {
         _ => {
             let value = (rng.below(4) > 0).then(|| bytes(rng).into());
             let expires = (rng.below(3) == 0).then_some(Time(rng.next_u64()));
-            RecordBody::Version { key: Key::new(b"key".as_slice()).unwrap(), entry: Entry { value, version, expires } }
+            RecordBody::Version {
+                key: Key::new(b"key".as_slice()).unwrap(),
+                entry: Entry::new(value, version, expires),
+            }
         }
     }
 }

@@ -23,7 +23,7 @@ fn track(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> MoveT
 
 fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
     let version = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
-    let entry = Entry { value: value.map(Arc::from), version, expires: None };
+    let entry = Entry::new(value.map(Arc::from), version, None);
     Request::Absorb {
         epoch: Epoch(1),
         floors: Vec::new(),

@@ -51,7 +51,7 @@ impl Checkers {
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
             None => (entry.value.clone(), entry.expires),
         };
-        self.acks.on_write(key, &Entry { value, version: entry.version, expires });
+        self.acks.on_write(key, &Entry::new(value, entry.version, expires));
 
         // If a write gets another version, it keeps the start that was noted with its first one.
         let Some(notes) = self.processes.get_mut(&node) else { return };

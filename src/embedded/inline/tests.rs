@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     fn entry(&self) -> Entry {
-        Entry { value: Some(Value::from(&b"value"[..])), version: self.driver.clock().version(), expires: None }
+        Entry::new(Some(Value::from(&b"value"[..])), self.driver.clock().version(), None)
     }
 
     fn reads(&self, name: &str, level: Level) -> bool {

@@ -484,7 +484,7 @@ fn clock_starts_above_stored_versions() {
     store.add_server("a").unwrap();
     let future =
         Version { time: store.inner().driver.clock().now().plus(crate::types::Time(400_000)), ..Version::ZERO };
-    let entry = crate::types::Entry { value: Some(Arc::from(&b"old"[..])), version: future, expires: None };
+    let entry = crate::types::Entry::new(Some(Arc::from(&b"old"[..])), future, None);
     store.inner().put(crate::types::Key::new(*b"key").unwrap(), entry).unwrap();
     drop(store);
     let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Never).unwrap();

@@ -36,7 +36,7 @@ fn version_at(time: u64) -> Version {
 
 fn keyed_entry(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
     let value = value.map(|value| value.as_bytes().into());
-    (Key::new(key).unwrap(), Entry { value, version: version_at(time), expires: None })
+    (Key::new(key).unwrap(), Entry::new(value, version_at(time), None))
 }
 
 #[test]

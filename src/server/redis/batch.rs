@@ -186,7 +186,7 @@ mod tests {
             Job { reply_to: ReplyTo { bytes: kind.size(), ..ReplyTo::default() }, kind }
         });
         let (mut batch, mut replies) = (JobBatch::new(1 << 20, WatchedKeys::default()), Vec::new());
-        let entry = Entry { value: Some(Value::from(vec![0; 1 << 20])), version: Version::ZERO, expires: None };
+        let entry = Entry::new(Some(Value::from(vec![0; 1 << 20])), Version::ZERO, None);
         for key in batch.begin(jobs.into(), Time(0), Time(0)) {
             batch.keys.load(&key, Ok(Some(entry.clone())));
         }

@@ -154,7 +154,7 @@ impl WorkingSet {
     fn write(&mut self, key: Key, value: Option<Value>, expires: Option<Time>) {
         // A key that was not announced needs no entry, because no command of the batch reads it.
         if let Some(entry) = self.entries.get_mut(&key) {
-            *entry = Ok(Some(Entry { value: value.clone(), version: Version::MAX, expires }));
+            *entry = Ok(Some(Entry::new(value.clone(), Version::MAX, expires)));
             self.omitted.remove(&key);
         }
         self.writes.push(QueuedWrite { command: self.running, key, value, expires });

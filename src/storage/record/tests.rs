@@ -11,7 +11,7 @@ fn version() -> Version {
 
 fn entry_body(value: Option<&[u8]>, expires: Option<Time>) -> RecordBody {
     let key = Key::new(*b"apple").unwrap();
-    RecordBody::Version { key, entry: Entry { value: value.map(Into::into), version: version(), expires } }
+    RecordBody::Version { key, entry: Entry::new(value.map(Into::into), version(), expires) }
 }
 
 fn range(first: u64, last: u64) -> TokenRange {
@@ -140,7 +140,7 @@ fn invalid_length_is_rejected() {
 #[test]
 fn largest_value_round_trips() {
     let key = Key::new(vec![1; Key::MAX_LEN]).unwrap();
-    let entry = Entry { value: Some(vec![2; MAX_VALUE_CAP].into()), version: version(), expires: Some(Time(3)) };
+    let entry = Entry::new(Some(vec![2; MAX_VALUE_CAP].into()), version(), Some(Time(3)));
     let body = RecordBody::Version { key, entry };
     assert!(encoded_len(&body) <= MAX_RECORD_BYTES);
     let mut bytes = Vec::new();
@@ -233,7 +233,7 @@ fn any_body() -> impl Strategy<Value = RecordBody> {
     prop_oneof![
         (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| RecordBody::Version {
             key: Key::new(key).unwrap(),
-            entry: Entry { value: value.map(Into::into), version, expires: expires.map(Time) },
+            entry: Entry::new(value.map(Into::into), version, expires.map(Time)),
         }),
         (vec(any_range(), 0..20), any_version()).prop_map(|(ranges, upto)| RecordBody::Discard { ranges, upto }),
         (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Floor { range, version }),

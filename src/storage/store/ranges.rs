@@ -158,7 +158,7 @@ impl Store {
             self.log.close_segment();
         }
         for (key, version) in expired {
-            self.absorb(epoch, &key, &Entry { value: None, version, expires: None })?;
+            self.absorb(epoch, &key, &Entry::new(None, version, None))?;
         }
         if is_much {
             self.log.close_segment();
@@ -187,7 +187,7 @@ impl Store {
         if self.table.lock(key.token()).current(key).is_none_or(|slot| slot.version != version) {
             return Ok(None);
         }
-        match self.absorb(self.epoch(), key, &Entry { value: None, version, expires: None })? {
+        match self.absorb(self.epoch(), key, &Entry::new(None, version, None))? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),
         }

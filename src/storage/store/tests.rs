@@ -28,11 +28,11 @@ fn value(number: u64, length: usize) -> Value {
 
 /// A version with a value that its version tells from others.
 fn entry(time: u64) -> Entry {
-    Entry { value: Some(value(time, 8)), version: version(time), expires: None }
+    Entry::new(Some(value(time, 8)), version(time), None)
 }
 
 fn tombstone(time: u64) -> Entry {
-    Entry { value: None, version: version(time), expires: None }
+    Entry::new(None, version(time), None)
 }
 
 fn options(segment_bytes: u32) -> StoreOptions {

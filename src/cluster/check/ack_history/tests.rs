@@ -8,7 +8,7 @@ fn key(name: &str) -> Key {
 
 fn entry(time: u64, value: Option<&str>) -> Entry {
     let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: value.map(|value| Arc::from(value.as_bytes())), version, expires: None }
+    Entry::new(value.map(|value| Arc::from(value.as_bytes())), version, None)
 }
 
 fn nodes(numbers: &[u32]) -> NodeList {

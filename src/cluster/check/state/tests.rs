@@ -60,7 +60,7 @@ fn stranger(cluster: &Cluster) -> NodeId {
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
     let version = Version { time: cluster.world.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some(Arc::from(value.as_bytes())), version, expires: None }
+    Entry::new(Some(Arc::from(value.as_bytes())), version, None)
 }
 
 fn forget(cluster: &Cluster, id: NodeId) {

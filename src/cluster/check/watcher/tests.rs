@@ -329,7 +329,7 @@ fn detects_version_regression() {
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.world.topology.epoch();
     let held = cluster.observers.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
-    let entry = crate::types::Entry { value: None, version: held, expires: None };
+    let entry = crate::types::Entry::new(None, held, None);
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.world.topology.replicas(key.token()).as_slice().first().unwrap();
     let envelope = Envelope {

@@ -23,7 +23,7 @@ pub(super) fn key(length: usize) -> Key {
 /// A tombstone, a value without an end, one with.
 pub(super) fn entry(form: u8) -> Entry {
     let value = (form > 0).then(|| vec![form; 3].into());
-    Entry { value, version: VERSION, expires: (form > 1).then_some(Time(77)) }
+    Entry::new(value, VERSION, (form > 1).then_some(Time(77)))
 }
 
 fn ranges() -> Arc<[TokenRange]> {

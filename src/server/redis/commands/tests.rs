@@ -268,7 +268,7 @@ fn expired_entry_reads_as_absent() {
     let mut table = Table::new();
     let key = Key::new("k").unwrap();
     table.0.announce(&key);
-    let entry = Entry { value: Some("v".as_bytes().into()), version: Version::ZERO, expires: Some(NOW) };
+    let entry = Entry::new(Some("v".as_bytes().into()), Version::ZERO, Some(NOW));
     table.0.load(&key, Ok(Some(entry)));
     table.is("get k", Resp::Nil);
     table.is("append k w", Resp::Integer(1));

@@ -56,7 +56,7 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
         (batch, keys)
     };
 
-    let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
+    let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry::new(value, version, expires));
     for keys in keys.chunks(KEYS_PER_FETCH) {
         let reads = keys.iter().map(|key| (key.clone(), ClientOp::Get)).collect();
         for (key, result) in keys.iter().zip(context.perform(reads).await) {

@@ -428,7 +428,7 @@ fn versions() -> impl Strategy<Value = Vec<(u64, Entry)>> {
     let value = prop_oneof![1 => Just(None), 3 => (0_u64..3).prop_map(|v| Some(value(v, 3)))];
     let expires = prop_oneof![Just(None), (1_u64..3).prop_map(|t| Some(Time(t)))];
     let entry = (value, 1_u64..4, expires);
-    let entry = entry.prop_map(|(value, time, expires)| Entry { value, version: version(time), expires });
+    let entry = entry.prop_map(|(value, time, expires)| Entry::new(value, version(time), expires));
     prop::collection::vec((0_u64..3, entry), 0..24)
 }
 

@@ -30,7 +30,7 @@ const SHARDS: usize = 4;
 fn entries() -> impl Strategy<Value = Entry> {
     let value = prop_oneof![1 => Just(None), 3 => (0_u64..3, 1_usize..60).prop_map(|(v, len)| Some(value(v, len)))];
     let expires = prop_oneof![4 => Just(None), 1 => (1_u64..3).prop_map(|t| Some(Time(t)))];
-    (value, 1_u64..60, expires).prop_map(|(value, time, expires)| Entry { value, version: version(time), expires })
+    (value, 1_u64..60, expires).prop_map(|(value, time, expires)| Entry::new(value, version(time), expires))
 }
 
 fn eighths() -> impl Strategy<Value = Vec<TokenRange>> {

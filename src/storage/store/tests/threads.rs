@@ -15,7 +15,7 @@ fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64
     let number = random.below(KEYS);
     let version = Version { time: Time(1_000 + step), coordinator: NodeId(thread), counter: 0 };
     let value = (random.below(6) > 0).then(|| value(u64::from(thread) * STEPS + step, 20));
-    let put = store.put(store.epoch(), &key(number), &Entry { value, version, expires: None });
+    let put = store.put(store.epoch(), &key(number), &Entry::new(value, version, None));
     let staged = match put {
         Ok(PutResult::Applied { position, .. }) => Some(position),
         Ok(PutResult::Superseded { staged, .. }) => staged,
@@ -111,7 +111,7 @@ fn raise_epoch_fences_concurrent_puts() {
             scope.spawn(move || {
                 for step in 1.. {
                     let version = Version { time: Time(step), coordinator: NodeId(thread), counter: 0 };
-                    let put = Entry { value: Some(value(step, 3)), version, expires: None };
+                    let put = Entry::new(Some(value(step, 3)), version, None);
                     let _ = store.put(store.epoch(), &key(step % 64), &put);
                     puts.fetch_add(1, Ordering::Relaxed);
                     if stop.load(Ordering::Relaxed) {

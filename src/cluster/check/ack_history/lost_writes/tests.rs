@@ -13,7 +13,7 @@ fn nodes(numbers: &[u32]) -> NodeList {
 /// A write of `value` through node `through`, stamped `version`.
 fn entry(value: &str, through: u32, version: u64) -> Entry {
     let version = Version { time: Time(version), coordinator: NodeId(through), counter: 0 };
-    Entry { value: Some(Arc::from(value.as_bytes())), version, expires: None }
+    Entry::new(Some(Arc::from(value.as_bytes())), version, None)
 }
 
 /// A write that begins at `began`, where `holders` have what was there, and is acknowledged by `by` at once.

@@ -188,7 +188,7 @@ fn request_needs_a_committed_epoch_an_owner_and_true_floors() {
     let key = scene.key.clone();
     let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
     let floors = vec![RangeFloor { range: ranges[0], floor: FUTURE, promised: FUTURE }];
-    let entries = vec![(key.clone(), Entry { version: FUTURE, value: None, expires: None })];
+    let entries = vec![(key.clone(), Entry::new(None, FUTURE, None))];
     for (to, request, invariant, words) in [
         (owner, Request::Get { epoch: epoch.next(), key: key.clone() }, "RING-7", "uncommitted"),
         (owner, Request::Fence { topology: scene.topology(epoch, &[A]) }, "RING-7", "uncommitted"),
@@ -222,7 +222,7 @@ fn floor_needs_equal_owners() {
     let mut scene = Scene::new();
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
-    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    let tombstone = Entry::new(None, FUTURE, None);
     scene.cluster.world.store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
@@ -260,7 +260,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     scene.answer(owner, get.clone(), version(held));
     scene.finds("KV-3", "has lost data");
 
-    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    let tombstone = Entry::new(None, FUTURE, None);
     scene.cluster.world.store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
     scene.answer(owner, get, version(Some(FUTURE)));
     scene.finds("KV-3", "only staged");
@@ -295,7 +295,7 @@ fn version_is_issued_once() {
 #[test]
 fn duplicate_excuses_only_its_own_put() {
     let mut scene = Scene::new();
-    let entry = Entry { version: FUTURE, value: None, expires: None };
+    let entry = Entry::new(None, FUTURE, None);
     let put = Request::Put { epoch: scene.epoch, key: scene.key.clone(), entry, origin: Origin::Client };
     scene.observe(Observation::Duplicated(&envelope(A, B, Body::Request(put))));
     let values = &mut scene.cluster.observers.checkers.values;
@@ -309,7 +309,7 @@ fn put_reply_matches_the_store() {
     let Scene { epoch, owner, .. } = scene;
     let key = scene.key.clone();
     let put = |version| {
-        let entry = Entry { version, value: None, expires: None };
+        let entry = Entry::new(None, version, None);
         Request::Put { epoch, key: key.clone(), entry, origin: Origin::Client }
     };
     let held = scene.cluster.world.version_at(owner, &key).unwrap();
@@ -427,7 +427,7 @@ fn floor_needs_former_owners_to_hand_over() {
     let mut scene = Scene::new();
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
-    let tombstone = Entry { version: FUTURE, value: None, expires: None };
+    let tombstone = Entry::new(None, FUTURE, None);
     scene.cluster.world.store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));

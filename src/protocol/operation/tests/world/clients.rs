@@ -11,7 +11,7 @@ impl World {
         let version = Version { time: Time(self.now.0 + ahead), coordinator: id, counter: 0 };
         let tombstone = self.rng.roll(3) == 0;
         let value = (!tombstone).then(|| id.0.to_be_bytes().as_slice().into());
-        let entry = Entry { value, version, expires: None };
+        let entry = Entry::new(value, version, None);
         let deadline = self.now.plus(TIMEOUT);
         let plan = self.write_plan(epoch);
         let absent = self.some_absent();
