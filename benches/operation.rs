@@ -48,7 +48,7 @@ fn play(mut operation: Operation, answer: impl Fn(NodeId, &Request) -> Result<Re
 }
 
 fn stored(_: NodeId, request: &Request) -> Result<Reply, Refusal> {
-    Ok(Reply::Stored { token: token(request), newer: None })
+    Ok(Reply::Stored { token: token(request), newer: None, ballot: Version::ZERO })
 }
 
 fn token(request: &Request) -> Token {
@@ -69,9 +69,13 @@ fn operations(criterion: &mut Criterion) {
             let held = if node == NodeId(stale) { &old } else { &new };
             let token = token(request);
             Ok(match request {
-                Request::Get { .. } => Reply::Value { token, entry: Some(held.clone()), floor: Version::ZERO },
-                Request::Version { .. } => Reply::Version { token, version: Some(held.version), floor: Version::ZERO },
-                _ => Reply::Stored { token, newer: None },
+                Request::Get { .. } => {
+                    Reply::Value { token, entry: Some(held.clone()), floor: Version::ZERO, ballot: Version::ZERO }
+                }
+                Request::Version { .. } => {
+                    Reply::Version { token, version: Some(held.version), floor: Version::ZERO, ballot: Version::ZERO }
+                }
+                _ => Reply::Stored { token, newer: None, ballot: Version::ZERO },
             })
         }
     };

@@ -34,7 +34,7 @@ pub use crate::node::NodeOutage;
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use crate::protocol::ring_change::RepairStats;
 pub use crate::storage::StorageError;
-pub use crate::types::{Diagnostic, ErrorCode};
+pub use crate::types::{Condition, Diagnostic, ErrorCode, KeyChange};
 
 #[cfg(feature = "cli")]
 pub use {backend::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};

@@ -22,6 +22,7 @@ pages! {
     glossary: "terms, each with a command to try",
     ring: "consistent hashing, virtual nodes, joining and leaving",
     replication: "quorums, stale reads, hints, repair, conflicts, deletes",
+    updates: "conditional writes and counters that lose no update",
     membership: "gossip, failure detection, the leader, events",
     demo: "the tour, and how to write your own chapters",
     lessons: "lessons with exercises; writing and grading your own",

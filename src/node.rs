@@ -31,9 +31,10 @@ mod replica;
 mod rollback;
 #[cfg(test)]
 mod tests;
+mod updates;
 mod wall_clock;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
@@ -98,8 +99,9 @@ pub enum NodeOutput {
 pub enum NodeEvent {
     /// An event of the control plane.
     Agent(AgentEvent),
-    /// A client's write has taken a version: its first, or a higher one after replicas refused it. During a ring change
-    /// `replicas` has the replicas of both rings. Emitted only after [`Node::observe`].
+    /// A client's write has taken a version: its first, or a higher one after replicas refused it. Or an update proposes
+    /// this entry. During a ring change `replicas` has the replicas of both rings.
+    /// Emitted only after [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
     /// The replica has adopted a topology.
     Adopted,
@@ -160,6 +162,8 @@ pub struct Node {
     tasks: BTreeMap<TaskId, (Box<Task>, Box<Operation>)>,
     /// The time at which each task is due.
     timers: BTreeSet<(Time, TaskId)>,
+    /// The updates of each key that have no answer yet. Only the first one runs.
+    update_queues: BTreeMap<Key, VecDeque<TaskId>>,
     next_task: u64,
     late_answers: u64,
     /// The time at which the agent is due.
@@ -238,6 +242,7 @@ impl Node {
             rng,
             tasks: BTreeMap::new(),
             timers: BTreeSet::new(),
+            update_queues: BTreeMap::new(),
             next_task: 0,
             late_answers: 0,
             commits: GroupCommit::default(),

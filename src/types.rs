@@ -3,7 +3,7 @@
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file and of `database.rs`; `key/tests.rs`, `escape/tests.rs` and `rng/tests.rs`.
+//! Tests: at the end of this file and of `database.rs`; the `tests.rs` in `key`, `escape`, `rng` and `update`.
 
 pub(crate) mod clock;
 mod database;
@@ -16,9 +16,11 @@ pub mod rng;
 pub(crate) mod sync;
 #[cfg(test)]
 pub(crate) mod testing;
+mod update;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -31,6 +33,7 @@ pub use limits::{
     DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, check_label,
 };
 pub(crate) use named_enum::named_enum;
+pub use update::{Condition, KeyChange, Lineage, Unchanged};
 
 /// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -171,6 +174,20 @@ impl Version {
     pub const MAX: Version = Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
 }
 
+impl FromStr for Version {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Version, &'static str> {
+        let mut parts = text.splitn(3, '.');
+        let mut parse = || {
+            let time = Time(parts.next()?.parse().ok()?);
+            let coordinator = NodeId(parts.next()?.parse().ok()?);
+            Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
+        };
+        parse().ok_or("expected time.coordinator.counter")
+    }
+}
+
 /// Printed as `time.coordinator.counter`, the `version` of the JSON output.
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -191,13 +208,27 @@ pub struct Entry {
     pub version: Version,
     /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
     pub expires: Option<Time>,
+    /// The ids of the last writes, if an update has stored the entry.
+    pub lineage: Option<Lineage>,
 }
 
 impl Entry {
     /// Returns the entry of a plain put or delete.
     #[inline]
     pub const fn new(value: Option<Value>, version: Version, expires: Option<Time>) -> Entry {
-        Entry { value, version, expires }
+        Entry { value, version, expires, lineage: None }
+    }
+
+    /// Returns the version that clients see: that of the last write. An update that changes nothing does not raise it.
+    #[inline]
+    pub fn id(&self) -> Version {
+        self.lineage.as_ref().and_then(|lineage| lineage.ids().first().copied()).unwrap_or(self.version)
+    }
+
+    /// Returns a tombstone of the same version and lineage.
+    #[must_use]
+    pub fn without_value(&self) -> Entry {
+        Entry { value: None, version: self.version, expires: None, lineage: self.lineage.clone() }
     }
 
     /// Returns `true` if this entry replaces `other`.
@@ -219,14 +250,16 @@ impl Entry {
     }
 }
 
-/// Serializes a value as one byte string. serde's default for `[u8]` is a much slower sequence of numbers.
-fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
-    struct ByteString<'a>(&'a [u8]);
-    impl Serialize for ByteString<'_> {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.serialize_bytes(self.0)
-        }
+/// Bytes that are serialized as one string. serde's default for `[u8]` is a much slower sequence of numbers.
+struct ByteString<'a>(&'a [u8]);
+
+impl Serialize for ByteString<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
     }
+}
+
+fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
     value.as_deref().map(ByteString).serialize(serializer)
 }
 

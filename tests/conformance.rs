@@ -26,7 +26,8 @@ fn map_conforms() {
 fn simulated_cluster_conforms() {
     let (mut cluster, _) = Cluster::open(ClusterConfig { nodes: 3, ..Default::default() }, Backing::Memory).unwrap();
     assert_serves_keys(&mut cluster);
-    assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator"]);
+    assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator", "changes"]);
+    assert_changes_keys(&mut cluster);
 }
 
 #[test]
@@ -37,7 +38,8 @@ fn embedded_store_conforms() {
     }
     let mut store = StoreBackend::new(store, |_| {});
     assert_serves_keys(&mut store);
-    assert_offers(&mut store, &["administration", "inspection"]);
+    assert_offers(&mut store, &["administration", "inspection", "changes"]);
+    assert_changes_keys(&mut store);
 }
 
 #[cfg(unix)]
@@ -96,11 +98,42 @@ fn assert_serves_keys(backend: &mut impl Backend) {
     assert!(run(backend, "get first").unwrap().starts_with("(nil)"));
 }
 
+/// Runs conditional writes and increments, and looks for a part of each answer or error.
+fn assert_changes_keys(backend: &mut impl Backend) {
+    let answer = |backend: &mut _, line: &str| run(backend, line).unwrap_or_else(|error| error.to_string());
+    let script = [
+        ("put lock ann --if nobody", "KV-E139 the condition does not hold: 'lock' has no value"),
+        ("put lock ann --if-absent", "PUT lock = ann\n"),
+        ("put lock bob --if-absent", "KV-E139 the condition does not hold: 'lock' is 'ann' (version "),
+        ("del lock --if bob", "KV-E139"),
+        ("put lock \"\\xff\" --if ann", "PUT lock"),
+        ("del lock --if \"\\xff\"", "DEL lock\n"),
+        ("get lock", "(nil)"),
+        ("incr n", "PUT n = 1\n"),
+        ("incr n -11 --consistency one", "PUT n = -10\n"),
+        ("put n ten", "PUT n = ten\n"),
+        ("incr n", "KV-E137"),
+    ];
+    for (line, expected) in script {
+        let answer = answer(backend, line);
+        assert!(answer.contains(expected), "{line}: {answer}");
+    }
+
+    // A refused condition leaves the version as it was.
+    let refusal = answer(backend, "put n 0 --if-absent");
+    assert_eq!(answer(backend, "put n 0 --if-absent"), refusal);
+    let (version, _) = refusal.split_once("(version ").unwrap().1.split_once(')').unwrap();
+    assert!(answer(backend, &format!("put n 0 --if-version {version}")).contains("PUT n = 0"));
+    assert!(answer(backend, &format!("del n --if-version {version}")).contains("KV-E139"));
+    assert_eq!(answer(backend, "keys").lines().filter(|key| ["n", "lock"].contains(key)).collect::<Vec<_>>(), ["n"]);
+}
+
 /// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.
 fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
     let needs = [
         ("administration", vec!["consistency quorum", "repair"]),
         ("inspection", vec!["where apple", "nodes", "show", "show node1", "keys node1", "stats", "status", "ring"]),
+        ("changes", vec!["incr offered", "put offered 2 --if 1"]),
         ("node views", vec!["members", "leader", "metrics"]),
         ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),
         ("simulator", vec!["advance 1ms", "step", "clock", "events", "check", "explain put explained yes"]),

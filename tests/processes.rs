@@ -32,6 +32,27 @@ fn any_node_serves_any_key() {
     assert!(leaders.iter().all(|leader| leader.is_string() && *leader == leaders[0]), "{leaders:?}");
 }
 
+/// Each client asks another node, so their coordinators compete.
+#[test]
+fn one_client_gets_each_lock() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    let take = |node: Node, key: &str| {
+        let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build().into();
+        let request = agent.put(format!("http://{}/kv/{key}?timeout=10s", node.address())).header("If-None-Match", "*");
+        request.send(node.address()).unwrap().status().as_u16()
+    };
+    for key in (0..20).map(|number| format!("lock{number}")) {
+        let statuses: Vec<u16> = std::thread::scope(|scope| {
+            let clients = Vec::from_iter(nodes.iter().map(|node| scope.spawn(|| take(*node, &key))));
+            clients.into_iter().map(|client| client.join().unwrap()).collect()
+        });
+        let holder = get(nodes[0], &key).unwrap();
+        let expected = Vec::from_iter(nodes.iter().map(|node| if node.address() == holder { 200 } else { 412 }));
+        assert_eq!(statuses, expected, "{key}");
+    }
+}
+
 /// Two of three replicas still form a quorum while the node is down.
 #[test]
 fn killed_node_catches_up_after_restart() {

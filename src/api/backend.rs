@@ -22,7 +22,7 @@ pub trait Backend {
     /// An admin command that has been started; `()` if the backend has no [`Administration`].
     type Job;
 
-    /// Starts a get, a put or a delete.
+    /// Starts a get, a put, a delete or a change. A backend that cannot run a change atomically fails with E147.
     ///
     /// # Errors
     /// Any error of the request may come here or from `poll`. [`Error::is_indeterminate`] tells whether it may have
@@ -231,6 +231,12 @@ pub trait Simulator<Pending> {
         started: Time,
         reply: Result<OpReport, Error>,
     ) -> Result<Explanation, Error>;
+}
+
+/// Returns E147 for a [`KeyChange`](super::KeyChange) `on` a backend that cannot run it.
+pub(crate) fn no_changes(on: &'static str) -> Error {
+    let instead = "run kvsim in your shell for a simulated cluster, or send If-Match to a kvsim node by HTTP";
+    Error::Unsupported { what: "a conditional write or an increment", on, instead }
 }
 
 /// Returns E147 for something that a backend does not offer.

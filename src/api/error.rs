@@ -12,7 +12,7 @@ use std::borrow::{Borrow, Cow};
 
 use crate::node::NodeOutage;
 use crate::storage::StorageError;
-use crate::types::{Diagnostic, ErrorCode, LimitError, error_with_diagnostic};
+use crate::types::{Diagnostic, ErrorCode, LimitError, Value, Version, error_with_diagnostic, escape};
 
 /// Any failure of a [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
@@ -64,6 +64,11 @@ pub enum Error {
     NotANumber { key: String },
     /// E137: adding `by` to the value `number` would overflow. `key` is escaped.
     Overflow { key: String, number: i64, by: i64 },
+    /// E139: the condition of a write does not hold. `found` is the key's value with its version. `key` is escaped.
+    ConditionFailed { key: String, found: Option<(Value, Version)> },
+    /// E203: other writes of the key came first until the deadline. E202 if the request `may_have_written`: **then it
+    /// may have taken effect.**
+    Contended { may_have_written: bool },
     /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
     DiskFull { nodes: Vec<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
@@ -165,6 +170,9 @@ impl Error {
             | Error::ReceiverNotRestored { .. }
             | Error::ReceiverDown { .. } => ErrorCode::NodeState,
             Error::NotANumber { .. } | Error::Overflow { .. } => ErrorCode::NotANumber,
+            Error::ConditionFailed { .. } => ErrorCode::ConditionFailed,
+            Error::Contended { may_have_written: true } => ErrorCode::Timeout,
+            Error::Contended { may_have_written: false } => ErrorCode::Unavailable,
             Error::DiskFull { .. } | Error::ReplicaDisks { is_full: true, .. } => ErrorCode::DiskFull,
             Error::ReplicaDisks { is_full: false, .. } => ErrorCode::WriteFailed,
             Error::NoQuorum { .. } => ErrorCode::NoQuorum,
@@ -197,6 +205,7 @@ impl Error {
         match self {
             Error::WriteTimeout { .. } | Error::WriteUnanswered { .. } => true,
             Error::ReplicaDisks { is_write, .. } => *is_write,
+            Error::Contended { may_have_written } => *may_have_written,
             // The ring change has begun.
             Error::LeaderSteppedDown
             | Error::ChangeUnfinished { .. }
@@ -254,6 +263,24 @@ impl Error {
                 error(format!("'{key}' is {number}, and adding {by} would overflow a 64-bit integer"))
                     .unchanged()
                     .hint("set it to another number first")
+            }
+            Self::ConditionFailed { key, found } => {
+                let state = match found {
+                    Some((value, version)) => format!("is '{}' (version {version})", escape::abbreviated(value)),
+                    None => "has no value".to_owned(),
+                };
+                error(format!("the condition does not hold: '{key}' {state}"))
+                    .unchanged()
+                    .hint("if the write is still right, repeat it with a condition on what the key has now")
+            }
+            Self::Contended { may_have_written: true } => {
+                error(format!("the write has competed with newer versions of the key{MAY_TAKE_EFFECT}"))
+                    .hint("read the key before you repeat the write; if no other client writes it, check the clocks")
+            }
+            Self::Contended { may_have_written: false } => {
+                error("busy: the request waited for other updates of the key until its deadline".to_owned())
+                    .unchanged()
+                    .hint("try again, with fewer clients on this key")
             }
             Self::DiskFull { nodes } => {
                 let first = nodes.first().map_or("", String::as_str);

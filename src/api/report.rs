@@ -13,6 +13,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Error;
+use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
 use crate::types::{Epoch, Key, Time, Value, Version, named_enum};
 
@@ -42,6 +43,8 @@ pub struct WriteReport {
     pub needed: usize,
     /// The version written; zero on a real engine.
     pub version: Version,
+    /// The value written, if an update has written one. That of an increment is the sum.
+    pub value: Option<Value>,
     /// A newer version that makes this one invisible.
     pub newer: Option<Version>,
     /// True if a delete found a value.
@@ -62,10 +65,23 @@ impl WriteReport {
             unreachable: Vec::new(),
             needed: 0,
             version,
+            value: None,
             newer: None,
             existed: false,
             hinted: Vec::new(),
             took: Time(0),
+        }
+    }
+
+    /// Applies the `effect` of an update of `key` to the report of the entry that it has stored.
+    ///
+    /// # Errors
+    /// E137 or E139: the update has written nothing.
+    pub(crate) fn with_effect(self, key: &Key, effect: Option<Effect>) -> Result<WriteReport, Error> {
+        match effect {
+            Some(Effect::Written { id, value }) => Ok(WriteReport { version: id, value, ..self }),
+            Some(Effect::Unchanged(reason)) => Err(Error::unchanged(key, reason)),
+            Some(Effect::Read) | None => Ok(self),
         }
     }
 

@@ -3,7 +3,7 @@
 use super::error::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
 use crate::node::ClientOp;
-use crate::types::{Key, Level, Time, Value};
+use crate::types::{Key, KeyChange, Level, Time, Unchanged, Value};
 
 /// A client's request for one key.
 #[derive(Clone, Debug)]
@@ -32,15 +32,38 @@ pub enum KeyAction {
     Put(Value),
     /// Deletes the key, even if it has no value. The reply says whether it had one.
     Delete,
+    /// Writes if a condition holds, or increments. It needs a majority, whatever the level.
+    Change(KeyChange),
 }
 
 impl KeyAction {
+    /// Returns the value that the client wants stored.
+    pub fn value(&self) -> Option<&Value> {
+        match self {
+            KeyAction::Put(value) | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
+            _ => None,
+        }
+    }
+
     /// Returns the operation of a node that carries the action out. A put `expires` at that time of the node's clock.
     pub(crate) fn into_op(self, expires: Option<Time>) -> ClientOp {
         match self {
             KeyAction::Get => ClientOp::Get,
             KeyAction::Put(value) => ClientOp::Put { value: Some(value), expires },
             KeyAction::Delete => ClientOp::Delete,
+            KeyAction::Change(change) => ClientOp::Change { change, expires },
+        }
+    }
+}
+
+impl Error {
+    /// Returns the error for a change of `key` that has written nothing.
+    pub(crate) fn unchanged(key: &Key, reason: Unchanged) -> Error {
+        let key = key.bytes().escape_ascii().to_string();
+        match reason {
+            Unchanged::Condition(found) => Error::ConditionFailed { key, found },
+            Unchanged::NotANumber => Error::NotANumber { key },
+            Unchanged::Overflow { number, by } => Error::Overflow { key, number, by },
         }
     }
 }

@@ -5,9 +5,9 @@ use super::admin::job::AdminJob;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
-    EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, HealScope, Inspection, KeyAction,
-    KeyRequest, LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, Placement, PowerLossReport, ReplicaCopy,
-    RingPlan, RingReport, Scanned, Simulator, StatsReport, StatusReport,
+    EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, HealScope, Inspection, KeyRequest,
+    LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, Placement, PowerLossReport, ReplicaCopy, RingPlan,
+    RingReport, Scanned, Simulator, StatsReport, StatusReport,
 };
 use crate::protocol::envelope::OperationId;
 use crate::types::{Levels, LimitError, Time};
@@ -19,7 +19,7 @@ impl Backend for Cluster {
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
         let max = self.world.config.max_value;
-        if let KeyAction::Put(value) = &action
+        if let Some(value) = action.value()
             && value.len() > max
         {
             return Err(LimitError::Value { len: value.len(), max }.into());

@@ -16,7 +16,7 @@ use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, Write
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
-use crate::types::{Key, Level, LimitError, NodeId, Time};
+use crate::types::{Entry, Key, Level, LimitError, NodeId, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
@@ -152,7 +152,7 @@ impl Cluster {
         let Some(client) = self.world.clients.open.get_mut(&id) else { return };
         // The TTL counts from now, by the coordinator's clock, which may be skewed.
         if let Some(ttl) = client.ttl
-            && let ClientOp::Put { expires, .. } = &mut client.request.op
+            && let ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. } = &mut client.request.op
         {
             *expires = Some(now.plus(ttl));
         }
@@ -179,18 +179,18 @@ impl Cluster {
                 // The reason is empty if nothing is known to be wrong. Such a replica may just be late.
                 let unreachable =
                     reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.world.label(id), why));
-                Ok(OpReport::Written(WriteReport {
-                    key: answer.key.bytes().to_vec(),
+                let report = WriteReport {
                     replicas: self.world.labels_of(replicas),
                     acks: self.world.labels_of(acks.as_slice()),
                     unreachable: unreachable.collect(),
                     needed: usize::from(answer.planned.needed),
-                    version: *version,
                     newer: *newer,
                     existed: answer.existed,
                     hinted: self.world.labels_of(answer.hinted.as_slice()),
                     took: self.world.now.since(started),
-                }))
+                    ..WriteReport::new(&answer.key, *version)
+                };
+                report.with_effect(&answer.key, answer.effect.clone()).map(OpReport::Written)
             }
             Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
             failed => {
@@ -231,7 +231,7 @@ impl Cluster {
             replicas: self.world.labels_of(answer.planned.replicas.as_slice()),
             acks: self.world.labels_of(acks.as_slice()),
             needed: usize::from(answer.planned.needed),
-            version,
+            version: entry.map(Entry::id),
             expires: entry.and_then(|entry| entry.expires),
             repaired: self.world.labels_of(repaired.as_slice()),
             missed,

@@ -8,7 +8,7 @@ use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     OpReport, RequestOptions, Scanned,
 };
-use crate::types::{Key, Level, Levels, LimitError, Time};
+use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
@@ -140,6 +140,7 @@ fn key_request(command: &Command, nth: usize) -> Option<Result<KeyRequest, Error
             (key, put(value), options)
         }
         Command::Delete { key, options } => (key, KeyAction::Delete, options),
+        Command::Change { key, change, options } => (key, KeyAction::Change(change.clone()), options),
         _ => return None,
     };
     Some(KeyRequest::new(key, action, options))
@@ -184,6 +185,13 @@ fn respond<B: Backend>(
         Command::Exists { .. } => Response::Exists(next().1?.into_read()),
         Command::Put { value, options, .. } => Response::Put(put_response(backend, next().1?, value, &options)),
         Command::Delete { .. } => Response::Deleted(next().1?.into_written()),
+        Command::Change { change, options, .. } => {
+            let report = next().1.map_err(|error| with_own_hint(&change, error))?.into_written();
+            match report.value.as_deref().map(<[u8]>::to_vec) {
+                Some(value) => Response::Put(put_response(backend, OpReport::Written(report), value, &options)),
+                None => Response::Deleted(report),
+            }
+        }
         Command::GetMany { keys, .. } => {
             let results = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(OpReport::into_read) });
             Response::GetMany(results.collect())
@@ -412,6 +420,18 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
         }
         error => error.into(),
     }
+}
+
+/// Replaces the hints that are right only for a plain write.
+fn with_own_hint(change: &KeyChange, error: Error) -> Error {
+    let hint = match (&error, change) {
+        (Error::NoQuorum { reachable, missing, .. }, _) if *reachable <= missing.len() => {
+            "bring nodes back: this needs a majority at every consistency level"
+        }
+        (_, KeyChange::Increment(_)) if error.is_indeterminate() => "read the key: another incr could count it twice",
+        _ => return error,
+    };
+    Error::Relayed(error.diagnostic().hint(hint))
 }
 
 fn put_response(backend: &mut impl Backend, reply: OpReport, value: Vec<u8>, options: &RequestOptions) -> PutResponse {

@@ -16,7 +16,7 @@ use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, suggest, units};
 use crate::api::{HealScope, KillStage};
 use crate::cluster::EVENT_KINDS;
-use crate::types::{Level, Time, named_enum};
+use crate::types::{Level, Time, Version, named_enum};
 
 /// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +85,10 @@ named_enum! {
         Lifetime = "a duration above zero, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)",
         /// A whole number.
         Count = "a whole number below 2^64 (1, 20, 500)",
+        /// A whole number, which may be negative.
+        Integer = "an integer of 64 bits (1, 20, -5)",
+        /// The version of a write.
+        Version = "a version, as a failed condition or --format json shows it (1004210.1.0)",
         /// A number above zero.
         Weight = "a weight: a number above 0 and at most 4096 (1, 0.5, 2)",
         /// A consistency level.
@@ -138,6 +142,8 @@ impl ArgKind {
             Self::Duration => as_typed(units::duration(text).is_some()),
             Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Time(0))),
             Self::Count => as_typed(units::whole_number(text).is_some()),
+            Self::Integer => as_typed(text.parse::<i64>().is_ok()),
+            Self::Version => as_typed(text.parse::<Version>().is_ok()),
             Self::Level => as_typed(level(text).is_some()),
             Self::Mix => as_typed(units::mix(text).is_some()),
             Self::Percent => as_typed(units::percent(text).is_some()),
@@ -173,7 +179,7 @@ impl ArgKind {
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
-            Self::Failover => vec![],
+            Self::Failover | Self::Integer | Self::Version => vec![],
         }
     }
 }

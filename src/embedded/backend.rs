@@ -94,7 +94,7 @@ impl Backend for StoreBackend {
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         let clock = MonotonicClock::start();
         // The store consumes the request, and `on_put` needs the key afterwards.
-        let put = matches!(request.action, KeyAction::Put(_)).then(|| request.key.clone());
+        let put = matches!(request.action, KeyAction::Put(_) | KeyAction::Change(_)).then(|| request.key.clone());
         let mut reply = self.store.request(request)?;
         if let Some(key) = put {
             (self.on_put)(&key);

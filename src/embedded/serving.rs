@@ -17,7 +17,7 @@ use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, RwLockReadGuard};
-use crate::types::{Entry, Key, KeyCounts, Levels, NodeId, Time, Token, TokenRange, Value};
+use crate::types::{Entry, Key, KeyChange, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value};
 
 /// Every batch shares the stripe of this token, so a thread that owns it shuts all batches out.
 const BATCHES: Token = Token(0);
@@ -70,6 +70,7 @@ impl KeyValueStore {
             KeyAction::Get => return inner.reported_get(key, &options).map(OpReport::Read),
             KeyAction::Put(value) => Some(inner.check_value(&value)?),
             KeyAction::Delete => None,
+            KeyAction::Change(change) => return inner.reported_change(key, &change, options).map(OpReport::Written),
         };
 
         // No batch may come between the read and the write of a delete, or between its own read and a put.
@@ -239,6 +240,26 @@ impl StoreInner {
         self.write_report(self.run(&mut self.driver.start_put(key, entry, level)))
     }
 
+    /// Reads and writes a key under its lock, each at a majority.
+    fn reported_change(&self, key: Key, change: &KeyChange, options: RequestOptions) -> Result<WriteReport, Error> {
+        let level = options.level.unwrap_or(self.write_level());
+        let is_minority = self.driver.topology().write_plan(key.token(), level).is_ok_and(|plan| !plan.is_majority());
+        let options = RequestOptions { level: Some(if is_minority { Level::Quorum } else { level }), ..options };
+        if let KeyChange::Write { value: Some(value), .. } = change {
+            self.check_value(value)?;
+        }
+
+        let _alone = self.stripes.own_each([BATCHES, key.token()]);
+        let read = self.reported_get(key.clone(), &options)?;
+        let existed = read.value.is_some();
+        let old = read.version.map(|version| Entry::new(read.value, version, read.expires));
+        let now = self.now();
+        let applied = change.apply(old.as_ref(), now, options.ttl.map(|ttl| now.plus(ttl)));
+        let (value, expires) = applied.map_err(|reason| Error::unchanged(&key, reason))?;
+        let report = self.reported_put(key, Entry { expires, ..self.entry(value.clone(), None) }, &options)?;
+        Ok(WriteReport { value, existed, ..report })
+    }
+
     fn write_report(&self, op: FinishedOp) -> Result<WriteReport, Error> {
         let op = planned(op, ReadOrWrite::Write)?;
         match op.take_outcome() {
@@ -258,7 +279,7 @@ impl StoreInner {
                 let (replicas, needed) = self.quorum(op);
                 Ok(ReadReport {
                     key: op.key().bytes().to_vec(),
-                    version: entry.as_ref().map(|entry| entry.version),
+                    version: entry.as_ref().map(Entry::id),
                     expires: entry.as_ref().and_then(|entry| entry.expires),
                     value: entry.filter(|entry| self.is_visible(entry)).and_then(|entry| entry.value),
                     replicas,

@@ -131,6 +131,7 @@ impl Client for EtcdClient {
         let is_serializable = !request.is_write() && request.level == Level::One;
         let (path, body) = match request.action {
             KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
+            KeyAction::Change(_) => unreachable!("the cluster refuses a change"),
             KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
             KeyAction::Put(value) if request.only_if_absent => {
                 let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });

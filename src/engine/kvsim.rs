@@ -81,6 +81,7 @@ impl Client for KvsimClient {
             KeyAction::Get => ("GET", Vec::new()),
             KeyAction::Put(value) => ("PUT", value.to_vec()),
             KeyAction::Delete => ("DELETE", Vec::new()),
+            KeyAction::Change(_) => unreachable!("the cluster refuses a change"),
         };
         let http = NodeRequest::for_key(method, request.key, body, request.level, self.access.timeout, request.ttl);
         self.preferred.send(&self.access, request.via.as_ref(), |node| {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::{Action, Moment, Operation, Outcome};
 use crate::api::{Error, ErrorCode, KeyAction, OpReport};
-use crate::types::{Key, Time, Value};
+use crate::types::{Condition, Key, KeyChange, Time, Value};
 
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
@@ -21,8 +21,8 @@ pub struct HistoryRecorder {
     clients: u64,
     /// The keys of the operations, which share them. That makes a pass over a long history much faster.
     keys: HashSet<Value>,
-    /// The keys that were written with a TTL.
-    expiring: BTreeSet<Value>,
+    /// The keys with a write that a history cannot express: a TTL, an increment, or a condition on no value.
+    inexpressible: BTreeSet<Value>,
     /// The bytes of memory that the operations take, and that they may take.
     bytes: usize,
     max_bytes: usize,
@@ -67,7 +67,7 @@ impl HistoryRecorder {
             new
         });
         if ttl.is_some() {
-            self.expiring.insert(key.clone());
+            self.inexpressible.insert(key.clone());
         }
         self.bytes += size_of::<Operation>();
         let action = match action {
@@ -76,6 +76,16 @@ impl HistoryRecorder {
             KeyAction::Put(value) => {
                 self.bytes += value.len();
                 Action::Write(Some(value.clone()))
+            }
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent }) => {
+                self.compare_and_set(None, value)
+            }
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Value(expected) }) => {
+                self.compare_and_set(Some(expected), value)
+            }
+            KeyAction::Change(_) => {
+                self.inexpressible.insert(key.clone());
+                Action::Write(None)
             }
         };
 
@@ -86,6 +96,11 @@ impl HistoryRecorder {
         let outcome = Outcome::Indeterminate;
         self.operations.push(Operation { client, key: Some(key), action, outcome, start, end: start, line: 0 });
         Some(Ticket(start.tick))
+    }
+
+    fn compare_and_set(&mut self, expected: Option<&Value>, new: &Option<Value>) -> Action {
+        self.bytes += expected.into_iter().chain(new).map(|value| value.len()).sum::<usize>();
+        Action::CompareAndSet { expected: expected.cloned(), new: new.clone() }
     }
 
     /// Records the answer to a request. Call it after the answer has come.
@@ -106,6 +121,12 @@ impl HistoryRecorder {
                     operation.action = Action::Read(read.value.clone());
                 }
             }
+            // It has read the key, and no more.
+            Err(Error::ConditionFailed { found, .. }) => {
+                self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
+                operation.outcome = Outcome::Done;
+                operation.action = Action::Read(found.clone().map(|(value, _)| value));
+            }
             // A read that timed out has no effect, but the report of `clients` calls it indeterminate too.
             Err(error) if error.is_indeterminate() || error.code() == ErrorCode::Timeout => return,
             Err(_) => operation.outcome = Outcome::Failed,
@@ -120,17 +141,20 @@ impl HistoryRecorder {
 
     /// Returns the history so far. A request without an answer is indeterminate.
     ///
-    /// A key is left out if it has a TTL, or if a read found a value that the session never wrote. That value may be
+    /// A key is left out if it has a write that a history cannot express, or if a read found a value that the session never wrote. That value may be
     /// older than the session, or come from another program, so the store cannot be blamed for it.
     pub fn history(&self) -> RecordedHistory {
         let writes = self.operations.iter().filter_map(|operation| match &operation.action {
-            Action::Write(Some(value)) => Some((&operation.key, value)),
+            Action::Write(Some(value)) | Action::CompareAndSet { new: Some(value), .. } => {
+                Some((&operation.key, value))
+            }
             _ => None,
         });
         let written: HashSet<(&Option<Value>, &Value)> = writes.collect();
-        let mut foreign = self.expiring.clone();
+        let mut foreign = self.inexpressible.clone();
         for operation in &self.operations {
-            if let Action::Read(Some(value)) = &operation.action
+            if let (Action::Read(Some(value)), _) | (Action::CompareAndSet { expected: Some(value), .. }, Outcome::Done) =
+                (&operation.action, operation.outcome)
                 && !written.contains(&(&operation.key, value))
             {
                 foreign.extend(operation.key.clone());

@@ -8,9 +8,9 @@ use std::collections::btree_map;
 use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
-use crate::protocol::operation::{NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::protocol::operation::{Effect, Goal, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
 use crate::ring::topology::Need;
-use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version};
+use crate::types::{Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Value, Version};
 
 /// A client's request to a node.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub enum ClientOp {
     Put { value: Option<Value>, expires: Option<Time> },
     /// Reads the key, then writes a tombstone. The answer says whether the key existed.
     Delete,
+    /// Runs an update, at a majority whatever the level. A value that it writes `expires` as for a put.
+    Change { change: KeyChange, expires: Option<Time> },
 }
 
 /// The answer to a [`ClientRequest`].
@@ -42,9 +44,14 @@ pub struct ClientAnswer {
     pub outcome: Result<Outcome, Unavailable>,
     pub key: Key,
     pub level: Level,
-    /// Set for a put, and for a delete whose read has succeeded.
+    /// Set for a put, a change, and a delete whose read has succeeded.
     pub is_write: bool,
-    /// The entry with its final version; `None` for a read, and for a write that could not start.
+    /// Set for a change, and for a put or a get that has continued as an update.
+    pub is_update: bool,
+    /// The effect of an update that has succeeded.
+    pub effect: Option<Effect>,
+    /// The entry with its final version; `None` for a read, and for a write that could not start. For an update it is the
+    /// last entry that was sent, unless the update has failed.
     pub written: Option<Entry>,
     /// Set if a delete has found a value.
     pub existed: bool,
@@ -71,7 +78,7 @@ pub struct PlanSummary {
 }
 
 impl PlanSummary {
-    fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
+    pub(super) fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
         let all_replicas = NodeList::union(current, next);
         PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas }
     }
@@ -80,12 +87,13 @@ impl PlanSummary {
 /// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
 #[derive(Debug)]
 pub struct Task {
-    id: TaskId,
+    pub(super) id: TaskId,
     operation: OperationId,
-    request: ClientRequest,
+    pub(super) request: ClientRequest,
+    pub(super) is_update: bool,
     written: Option<Entry>,
     existed: bool,
-    planned: PlanSummary,
+    pub(super) planned: PlanSummary,
     confirmed: NodeList,
     hinted: NodeList,
     /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
@@ -94,7 +102,7 @@ pub struct Task {
     /// True if the last plan was made during a ring change.
     is_in_ring_change: bool,
     is_answered: bool,
-    wake_at: Time,
+    pub(super) wake_at: Time,
 }
 
 impl Task {
@@ -123,18 +131,25 @@ impl Task {
     }
 
     /// Starts a new attempt, for which the replies so far do not count.
-    fn next_attempt(&mut self) {
+    pub(super) fn next_attempt(&mut self) {
         self.attempt = self.attempt.wrapping_add(1);
         self.confirmed = NodeList::NONE;
     }
 
-    fn answer(&self, outcome: Result<Outcome, Unavailable>, versions_seen: usize) -> NodeOutput {
+    fn answer(
+        &self,
+        outcome: Result<Outcome, Unavailable>,
+        effect: Option<Effect>,
+        versions_seen: usize,
+    ) -> NodeOutput {
         NodeOutput::Answer(Box::new(ClientAnswer {
             operation: self.operation,
             outcome,
             key: self.request.key.clone(),
             level: self.request.level,
-            is_write: matches!(self.request.op, ClientOp::Put { .. }),
+            is_write: matches!(self.request.op, ClientOp::Put { .. } | ClientOp::Change { .. }),
+            is_update: self.is_update,
+            effect,
             written: self.written.clone(),
             existed: self.existed,
             planned: self.planned,
@@ -169,6 +184,7 @@ impl Node {
             id: TaskId(self.next_task),
             operation,
             request,
+            is_update: false,
             written: None,
             existed,
             planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
@@ -181,11 +197,12 @@ impl Node {
         });
 
         match self.plan(now, &mut task) {
-            Ok(operation) => {
+            Ok(mut operation) => {
                 self.next_task += 1;
+                operation.heed_ballots();
                 self.drive(now, task, operation);
             }
-            Err(unavailable) => self.outputs.push(task.answer(Err(unavailable), 0)),
+            Err(unavailable) => self.outputs.push(task.answer(Err(unavailable), None, 0)),
         }
     }
 
@@ -195,6 +212,9 @@ impl Node {
         let topology = self.replica.topology();
         task.is_in_ring_change = topology.stage().is_some();
 
+        if let ClientOp::Change { change, expires } = op {
+            return self.plan_update(task, Goal::Change { change, expires }).map(Box::new);
+        }
         if let ClientOp::Put { value, expires } = op {
             let plan = topology.write_plan(key.token(), level)?;
             let absent = self.absent(&plan.current, plan.next.as_ref())?;
@@ -217,7 +237,7 @@ impl Node {
     }
 
     /// Returns the replicas that are believed dead. A suspect counts as alive, because it may still refute.
-    fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
+    pub(super) fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
         let mut absent = believed_dead(current, next, |node| self.agent.membership().is_up(node))?;
         for &node in current.replicas.as_slice() {
             if self.takes_rare_branch(20) {
@@ -246,6 +266,12 @@ impl Node {
 
         let version = self.clock.next_above(now.shared, above.max(now.newest));
         let entry = Entry::new(value, version, expires);
+        self.note_entry(task, entry.clone());
+        entry
+    }
+
+    /// Notes the entry that a task is about to send.
+    fn note_entry(&mut self, task: &mut Task, entry: Entry) {
         if self.is_observed {
             self.emit(NodeEvent::Versioned {
                 operation: task.operation,
@@ -254,12 +280,12 @@ impl Node {
                 replicas: task.planned.all_replicas,
             });
         }
-        task.written = Some(entry.clone());
-        entry
+        task.written = Some(entry);
     }
 
     /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
     fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>) {
+        operation.set_clocks(now.monotonic, now.shared);
         loop {
             let id = RequestId::Task { run: self.run, task: task.id, operation: task.operation, attempt: task.attempt };
             match operation.poll() {
@@ -281,7 +307,13 @@ impl Node {
                     let Some(entry) = task.written.clone() else { continue };
                     self.keep_hint(now, task.operation, target, task.key().clone(), entry);
                 }
-                Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, operation.versions_seen()),
+                Step::Outvoted(goal) => {
+                    *operation = self.continue_as_update(&mut task, goal);
+                    operation.set_clocks(now.monotonic, now.shared);
+                }
+                Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
+                Step::Propose(entry) => self.note_entry(&mut task, entry),
+                Step::Answer(outcome) => self.on_outcome(now, &mut task, outcome, &operation),
                 Step::Wait => break,
                 Step::Drained => {
                     self.timers.remove(&(task.wake_at, task.id));
@@ -343,7 +375,7 @@ impl Node {
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
         }
-        if task.written.is_some() {
+        if task.written.is_some() && !task.is_update {
             operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
         }
         operation.on_reply(from, answer);
@@ -351,8 +383,25 @@ impl Node {
     }
 
     /// Answers the client; or, after the read of a delete, starts to write its tombstone.
-    fn on_outcome(&mut self, now: &Now, task: &mut Task, outcome: Outcome, versions_seen: usize) {
+    fn on_outcome(&mut self, now: &Now, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
         task.is_answered = true;
+        if task.is_update {
+            self.dequeue(now, task);
+            if let (ClientOp::Change { change, .. }, Some(Effect::Written { .. })) =
+                (&task.request.op, operation.effect())
+            {
+                task.existed = change.deletes_a_value();
+            }
+            match outcome {
+                Outcome::Stored { acks, .. } if operation.effect() == Some(&Effect::Read) => {
+                    outcome = Outcome::Found { entry: task.written.clone(), acks, repaired: NodeList::NONE };
+                }
+                // The entries that it has sent only repeat the writes of others.
+                Outcome::Failed(_) | Outcome::Contended { may_have_written: false } => task.written = None,
+                _ => {}
+            }
+        }
+
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
             let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.shared).is_some());
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
@@ -360,12 +409,18 @@ impl Node {
             self.start_task(now, task.operation, tombstone, existed);
             return;
         }
-        self.outputs.push(task.answer(Ok(outcome), versions_seen));
+        self.outputs.push(task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen()));
     }
 
     /// Continues an operation under this node's topology.
     fn replan(&mut self, task: &mut Task, operation: &mut Operation) {
         let topology = self.replica.topology();
+        if task.is_update {
+            // Its next attempt takes the new plan.
+            task.planned.epoch = topology.epoch();
+            operation.replan_update();
+            return self.emit(NodeEvent::Replanned(topology.epoch()));
+        }
         let token = task.key().token();
         let level = task.request.level;
 

@@ -292,12 +292,23 @@ impl Replica {
             Request::Get { epoch, key } => {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.get(*epoch, key)?;
-                Ok(Staged::after(staged, Reply::Value { token: key.token(), entry: found, floor }))
+                let ballot = self.store.key_ballot(key);
+                Ok(Staged::after(staged, Reply::Value { token: key.token(), entry: found, floor, ballot }))
+            }
+            Request::Prepare { epoch, key, ballot } => {
+                self.check_readable(*epoch, key)?;
+                let Lookup { found, floor, .. } = self.store.prepare(*epoch, key, *ballot)?;
+                let reply =
+                    Reply::Value { token: key.token(), entry: found, floor, ballot: self.store.key_ballot(key) };
+                // Under every sync policy: after a power loss the replica takes puts before it is restored, and it must
+                // not vote for one below a ballot that it has forgotten.
+                Ok(Staged { reply, durability: Durability::Synced })
             }
             Request::Version { epoch, key } => {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.version(*epoch, key)?;
-                Ok(Staged::after(staged, Reply::Version { token: key.token(), version: found, floor }))
+                let ballot = self.store.key_ballot(key);
+                Ok(Staged::after(staged, Reply::Version { token: key.token(), version: found, floor, ballot }))
             }
             Request::Fence { topology } => {
                 self.adopt(topology)?;
@@ -322,8 +333,10 @@ impl Replica {
             return Err(failure.into());
         }
 
+        let cleared = self.as_cleared(entry);
+        let entry = cleared.as_ref().unwrap_or(entry);
         let result = match origin {
-            Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,
+            Origin::Client | Origin::Hint | Origin::Accept => self.store.put(epoch, key, entry)?,
             Origin::Unconfirmed => {
                 self.store.check_promise(epoch, key, entry.version)?;
                 self.store.put(epoch, key, entry)?
@@ -334,7 +347,23 @@ impl Replica {
             PutResult::Applied { position, .. } => (Some(position), None),
             PutResult::Superseded { held, staged } => (staged, (held > entry.version).then_some(held)),
         };
-        Ok(Staged::after(position, Reply::Stored { token: key.token(), newer }))
+
+        let mut ballot = self.store.key_ballot(key);
+        // A rival may have won, and left no trace: a plain put has replaced its entry, and a floor has collected its ballot.
+        if entry.lineage.is_some()
+            && newer.is_some()
+            && let Err(StoreRefusal::BelowFloor(promised)) = self.store.check_promise(epoch, key, entry.version)
+        {
+            ballot = ballot.max(promised);
+        }
+        Ok(Staged::after(position, Reply::Stored { token: key.token(), newer, ballot }))
+    }
+
+    /// Returns a tombstone in place of a value from before the last clear that an update has stored again above it.
+    #[inline]
+    fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
+        let is_cleared = entry.lineage.is_some() && entry.id() <= self.topology.load().record().cleared_before;
+        is_cleared.then(|| entry.without_value())
     }
 
     /// Raises the epoch to that of `topology`, unless it is there already. The caller syncs.
@@ -356,6 +385,9 @@ impl Replica {
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
+        if topology.record().cleared_before > known.record().cleared_before {
+            self.store.clear_rewritten(topology.record().cleared_before)?;
+        }
         self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, topology.record().cleared_before)?;
         self.unsynced_raise.store(raise + 1, Ordering::Release);
 

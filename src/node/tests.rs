@@ -3,6 +3,7 @@
 mod clocks;
 mod guards;
 mod recovery;
+mod updates;
 
 use std::sync::Arc;
 

@@ -53,7 +53,9 @@ impl Body {
         let of_versions = |versions: &[(Key, Version)]| versions.iter().map(|(key, _)| of_key(key)).sum::<usize>();
         match self {
             Body::Request(Request::Put { key, entry, .. }) => of_key(key) + of_value(entry),
-            Body::Request(Request::Get { key, .. } | Request::Version { key, .. }) => of_key(key),
+            Body::Request(Request::Get { key, .. } | Request::Version { key, .. } | Request::Prepare { key, .. }) => {
+                of_key(key)
+            }
             Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
             Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
             Body::Request(Request::Absorb { entries, .. }) | Body::Answer(Ok(Reply::Page { entries, .. })) => {
@@ -73,6 +75,7 @@ impl Body {
     pub fn version(&self) -> Option<Version> {
         match self {
             Body::Request(Request::Put { entry, .. }) => Some(entry.version),
+            Body::Request(Request::Prepare { ballot, .. }) => Some(*ballot),
             Body::Request(Request::Fence { topology }) => Some(topology.record().cleared_before),
             Body::Answer(Ok(Reply::Stored { newer: version, .. } | Reply::Version { version, .. })) => *version,
             Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map(|entry| entry.version),

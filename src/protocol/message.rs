@@ -68,6 +68,8 @@ pub enum Request {
     /// From the leader to a donor that is recovering, and so sends no pages of values: return the floors and promises
     /// of `ranges`. A donor that has lost synced records returns its floors as mere promises.
     Floors { epoch: Epoch, ranges: Arc<[TokenRange]> },
+    /// From the coordinator of an update: raise the ballot of `key` to `ballot` durably, and return your entry.
+    Prepare { epoch: Epoch, key: Key, ballot: Version },
 }
 
 impl Request {
@@ -89,6 +91,7 @@ impl Request {
             | Request::RaiseFloor { epoch, .. }
             | Request::Expire { epoch, .. }
             | Request::Floors { epoch, .. }
+            | Request::Prepare { epoch, .. }
             | Request::Restored { epoch }
             | Request::Discard { epoch, .. } => *epoch,
         }
@@ -107,21 +110,23 @@ pub enum Origin {
     /// A client's write that a new owner may have taken before it knew the floor of the range. A replica refuses it at
     /// or below its promise, even if it has the entry.
     Unconfirmed,
+    /// The second round of an update. The entry's version is the ballot that a majority has prepared.
+    Accept,
 }
 
 /// A replica's answer to a request that it has carried out.
 ///
 /// A reply leaves only after the log position that it depends on is committed. If it is lost, the sender repeats the
-/// request. `token` is the token of the key that the replica served.
+/// request. `token` is the token of the key that the replica served, and `ballot` the highest ballot of that key, or zero.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// To `Put`: the replica has this version, or the `newer` one that hides it.
-    Stored { token: Token, newer: Option<Version> },
-    /// To `Get`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry at or below
-    /// it, on any replica, was deleted.
-    Value { token: Token, entry: Option<Entry>, floor: Version },
+    Stored { token: Token, newer: Option<Version>, ballot: Version },
+    /// To `Get` and `Prepare`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry at
+    /// or below it, on any replica, was deleted.
+    Value { token: Token, entry: Option<Entry>, floor: Version, ballot: Version },
     /// To `Version`: like `Value`, but with only the entry's version.
-    Version { token: Token, version: Option<Version>, floor: Version },
+    Version { token: Token, version: Option<Version>, floor: Version, ballot: Version },
     /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
     Fenced { epoch: Epoch, condition: DataHealth },
     /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more` follow. A first page
@@ -155,6 +160,14 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// Returns the ballot of the key that the replica served, if the request was about one key.
+    pub fn ballot(&self) -> Option<Version> {
+        match self {
+            Reply::Stored { ballot, .. } | Reply::Value { ballot, .. } | Reply::Version { ballot, .. } => Some(*ballot),
+            _ => None,
+        }
+    }
+
     /// Returns the token of the key that the replica served, if the request was about one key.
     pub fn token(&self) -> Option<Token> {
         match self {

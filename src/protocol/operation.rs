@@ -1,4 +1,4 @@
-//! One put or get, from its plan to its outcome. [`Operation`] is a state machine: a driver polls it for the next
+//! One put, get or update, from its plan to its outcome. [`Operation`] is a state machine: a driver polls it for the next
 //! [`Step`], and feeds it replies and time.
 //!
 //! # Guarantees
@@ -10,6 +10,7 @@
 //! - A get finds the newest version that was acknowledged before it began, or a newer one, if read and write quorums
 //!   overlap (KV-3). If its level is a majority, that version is on a write quorum before the answer (KV-5). This is
 //!   **read repair**: see `get.rs`.
+//! - An update reads and writes its key at one moment, and takes effect at most once (KV-14): see `update.rs`.
 //!
 //! # Driving it
 //! Call `poll` and carry out each step until [`Step::Wait`]. Pass every reply to `on_reply`, in any order and as often
@@ -39,12 +40,14 @@ mod put;
 mod read;
 #[cfg(test)]
 mod tests;
+mod update;
 mod write;
 
 use std::sync::Arc;
 
 pub use node_list::NodeList;
 pub use put::MAX_NEW_VERSIONS;
+pub use update::{Effect, Goal};
 
 use super::message::{Refusal, Reply, Request};
 use crate::ring::topology::{Need, NoPlan, Topology};
@@ -57,12 +60,13 @@ pub const RETRY_EVERY: Time = Time(50_000);
 /// replica too many is cheap; waiting delays the client.
 pub const WIDEN_AFTER: Time = Time(10_000);
 
-/// A running put or get. [`Operation::put`] and [`Operation::get`] start one.
+/// A running put, get or update. [`Operation::put`], [`Operation::get`] and [`Operation::update`] create one.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "an operation lives on the stack; a box would cost an allocation")]
 pub enum Operation {
     Put(put::Put),
     Get(get::Get),
+    Update(Box<update::Update>),
 }
 
 impl Operation {
@@ -71,6 +75,17 @@ impl Operation {
         match self {
             Operation::Put(put) => put.write.key(),
             Operation::Get(get) => &get.read.key,
+            Operation::Update(update) => &update.key,
+        }
+    }
+
+    /// Makes a put or a get at a majority count only replies that are votes, and end with [`Step::Outvoted`] if it lacks
+    /// them. Every driver must call it that can run beside an update.
+    pub fn heed_ballots(&mut self) {
+        match self {
+            Operation::Put(put) => put.write.heeds_ballots = true,
+            Operation::Get(get) => get.heeds_ballots = true,
+            Operation::Update(_) => {}
         }
     }
 
@@ -80,6 +95,7 @@ impl Operation {
         match self {
             Operation::Put(put) => put.poll(),
             Operation::Get(get) => get.poll(),
+            Operation::Update(update) => update.poll(),
         }
     }
 
@@ -92,6 +108,7 @@ impl Operation {
             _ if is_foreign => {}
             Operation::Put(put) => put.on_reply(from, answer),
             Operation::Get(get) => get.on_reply(from, answer),
+            Operation::Update(update) => update.on_reply(from, answer),
         }
     }
 
@@ -100,6 +117,7 @@ impl Operation {
         match self {
             Operation::Put(put) => put.wake_at(),
             Operation::Get(get) => get.wake_at(),
+            Operation::Update(update) => update.wake_at(),
         }
     }
 
@@ -108,6 +126,7 @@ impl Operation {
         match self {
             Operation::Put(put) => put.on_time(now),
             Operation::Get(get) => get.on_time(now),
+            Operation::Update(update) => update.on_time(now),
         }
     }
 }
@@ -119,8 +138,8 @@ pub enum Step<'a> {
     Send { to: NodeId, request: &'a Request },
     /// Send the driver's topology in a [`Request::Fence`] to a replica that is behind, and pass on its reply.
     SendTopology { to: NodeId },
-    /// The plan is out of date: plan with this topology, and call [`Operation::replan_put`] or
-    /// [`Operation::replan_get`]. Returned once for each newer topology.
+    /// The plan is out of date: plan with this topology, and call [`Operation::replan_put`],
+    /// [`Operation::replan_get`] or [`Operation::replan_update`]. Returned once for each newer topology.
     Replan(Arc<Topology>),
     /// Keep the put's entry as a hint for `target`, which is believed dead, was silent, or could not write. A hint does
     /// not count towards the quorum. A failed put leaves no hints.
@@ -128,6 +147,13 @@ pub enum Step<'a> {
     /// Floors have refused the put, and no replica has applied it; or a version from the future would hide it. Call
     /// [`Operation::set_version`] with a version `above` that one.
     NewVersion { above: Version },
+    /// The ballot of an update keeps the put or get from its majority. Replace it by an [update](Operation::update) with
+    /// this goal, and drop the answers to earlier sends.
+    Outvoted(Goal),
+    /// An update begins an attempt. Call [`Operation::prepare`] with a new version `above` that one.
+    NewBallot { above: Version },
+    /// An update is about to ask the replicas to accept this entry.
+    Propose(Entry),
     /// Answer the client. Returned exactly once. Keep passing on replies until `Drained`.
     Answer(Outcome),
     /// Wait for a reply, or until [`Operation::wake_at`].
@@ -150,6 +176,8 @@ pub enum Outcome {
     Failed(MissingReplicas),
     /// E202. The put may or may not take effect later; or the get has timed out.
     Indeterminate(MissingReplicas),
+    /// Other writes of the key have kept an update from its end. E202 if it `may_have_written`, otherwise E203.
+    Contended { may_have_written: bool },
 }
 
 /// The details of a quorum that was not reached.
@@ -166,8 +194,10 @@ pub struct MissingReplicas {
 /// The reason why a replica did not count towards the quorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FailureReason {
-    /// It did not answer before the deadline.
+    /// It did not answer before the deadline; or, in a failed operation, it was not waited for.
     NoAnswer,
+    /// It did not answer a failed update before the deadline.
+    TimedOut,
     /// Its disk is full.
     ReadOnly,
     /// A write or a sync has failed there.

@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 
 use super::routing_table::cluster_of;
 use super::{LiveClient, NodeAddr};
+use crate::api::backend::no_changes;
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
@@ -26,6 +27,7 @@ impl Backend for LiveClient {
             KeyAction::Get => OpReport::Read(self.get(key.bytes(), &options)?),
             KeyAction::Put(value) => OpReport::Written(self.write(key.bytes(), Some(&value), &options)?),
             KeyAction::Delete => OpReport::Written(self.write(key.bytes(), None, &options)?),
+            KeyAction::Change(_) => return Err(no_changes("kvsim client")),
         }))
     }
 

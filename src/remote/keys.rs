@@ -5,7 +5,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::{LiveClient, NodeAddr, not_static};
 use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, WriteReport};
-use crate::types::{Key, Level, NodeId, Time, Version};
+use crate::types::{Key, Level, Time, Version};
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.
@@ -69,6 +69,7 @@ impl LiveClient {
             version,
             existed,
             took,
+            value: None,
             newer: None,
             hinted: vec![],
         })
@@ -191,11 +192,7 @@ pub fn labels_in(header: &str) -> Vec<String> {
 
 /// Parses `time.coordinator.counter`, which may be in quotes as in an ETag.
 pub fn parse_version(text: &str) -> Option<Version> {
-    let mut parts = text.trim_matches('"').splitn(3, '.');
-    let time = Time(parts.next()?.parse().ok()?);
-    let coordinator = NodeId(parts.next()?.parse().ok()?);
-    let counter = parts.next()?.parse().ok()?;
-    Some(Version { time, coordinator, counter })
+    text.trim_matches('"').parse().ok()
 }
 
 /// Encodes bytes for a path or a query.

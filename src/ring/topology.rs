@@ -74,6 +74,13 @@ pub struct WritePlan {
     pub next: Option<Need>,
 }
 
+impl WritePlan {
+    /// Returns `true` if it needs more than half of each set.
+    pub fn is_majority(&self) -> bool {
+        self.current.is_majority() && self.next.as_ref().is_none_or(Need::is_majority)
+    }
+}
+
 /// The plan of a read: enough replicas of each set must answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadPlan {

@@ -308,7 +308,7 @@ impl Session {
     fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {
         let origin = context.origin;
         // `remove node2` would delete the key of that name, although the user may mean the node.
-        if let Command::Delete { key, .. } = &parsed.command
+        if let Command::Delete { key, .. } | Command::Change { key, .. } = &parsed.command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
         {

@@ -20,13 +20,13 @@ use std::mem::take;
 use bytes::{Buf, BufMut, TryGetError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version};
+use crate::types::{Entry, Epoch, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version};
 
 /// The format version that this code writes, and the newest that it reads.
 ///
-/// Version 1 had no promises. A log of version 1 is continued in its last segment, so an old program may find a promise
-/// there and report damage.
-pub const FORMAT_VERSION: u32 = 2;
+/// Version 1 had no promises, and version 2 no ballots of keys and no lineages. An older log is continued in its last
+/// segment, so an old program may find a promise there and report damage. The first ballot or lineage begins a segment.
+pub const FORMAT_VERSION: u32 = 3;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
 /// The size of a record without its body, in bytes.
@@ -123,8 +123,9 @@ pub fn encoded_len(body: &RecordBody) -> usize {
         RecordBody::Version { key, entry } => {
             let expiry_bytes = if entry.expires.is_some() { 8 } else { 0 };
             let value = entry.value.as_deref().unwrap_or_default();
+            let lineage_bytes = entry.lineage.as_ref().map_or(0, |lineage| 1 + VERSION_BYTES * lineage.ids().len());
             // The flags take one byte, and the key's length takes two.
-            VERSION_BYTES + 1 + expiry_bytes + 2 + key.bytes().len() + value.len()
+            VERSION_BYTES + 1 + expiry_bytes + lineage_bytes + 2 + key.bytes().len() + value.len()
         }
         RecordBody::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
         RecordBody::Floor { .. } | RecordBody::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
@@ -234,13 +235,19 @@ impl RecordBody {
 
     fn encode(&self, buffer: &mut Vec<u8>) {
         match self {
-            RecordBody::Version { key, entry: Entry { value, version, expires } } => {
+            RecordBody::Version { key, entry: Entry { value, version, expires, lineage } } => {
                 put_version(buffer, *version);
                 let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
                 let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
-                buffer.push(value_flag | expiry_flag);
+                let lineage_flag = if lineage.is_some() { HAS_LINEAGE } else { 0 };
+                let ballot_flag = if key.is_ballot() { IS_BALLOT } else { 0 };
+                buffer.push(value_flag | expiry_flag | lineage_flag | ballot_flag);
                 if let Some(expires) = expires {
                     buffer.put_u64_le(expires.0);
+                }
+                if let Some(lineage) = lineage {
+                    buffer.push(lineage.ids().len() as u8);
+                    lineage.ids().iter().for_each(|id| put_version(buffer, *id));
                 }
                 buffer.put_u16_le(key.bytes().len() as u16);
                 buffer.put_slice(key.bytes());
@@ -293,15 +300,22 @@ impl RecordBody {
 fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
     let version = get_version(bytes)?;
     let flags = bytes.try_get_u8()?;
-    if flags & !(EXPIRES | HAS_VALUE) != 0 {
+    if flags & !(EXPIRES | HAS_VALUE | HAS_LINEAGE | IS_BALLOT) != 0 {
         return Err(RecordError::RecordBody);
     }
 
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
+    let lineage = if flags & HAS_LINEAGE == 0 { None } else { Some(get_lineage(bytes)?) };
     let length = usize::from(bytes.try_get_u16_le()?);
     let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::RecordBody)?;
+    let key = if flags & IS_BALLOT == 0 { key } else { key.ballot() };
     let value = if flags & HAS_VALUE == 0 { None } else { Some(take(bytes).into()) };
-    Ok(RecordBody::Version { key, entry: Entry::new(value, version, expires) })
+    Ok(RecordBody::Version { key, entry: Entry { value, version, expires, lineage } })
+}
+
+fn get_lineage(bytes: &mut &[u8]) -> Result<Lineage, RecordError> {
+    let ids: Vec<Version> = (0..bytes.try_get_u8()?).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
+    ids.try_into().map_err(|_| RecordError::RecordBody)
 }
 
 /// Writes the 16 bytes of a version. Digests hash the same bytes.
@@ -441,6 +455,8 @@ const KIND_PROMISE: u8 = 10;
 /// The flag bits of a write.
 const HAS_VALUE: u8 = 1;
 const EXPIRES: u8 = 2;
+const HAS_LINEAGE: u8 = 4;
+const IS_BALLOT: u8 = 8;
 
 #[cfg(test)]
 mod tests;

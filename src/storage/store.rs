@@ -30,13 +30,14 @@ use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecover
 use super::record::{HEADER_BYTES, LostData, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
-use crate::types::sync::atomic::{AtomicU64, Ordering};
+use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
 use merge::MergeState;
 pub use recover::RecoveredState;
 
+mod ballots;
 mod control;
 mod merge;
 mod ranges;
@@ -111,7 +112,7 @@ pub struct StoreStats {
     pub keys: u64,
     /// The same keys, by database.
     pub databases: KeyCounts,
-    /// The keys with a tombstone.
+    /// The keys with a tombstone, and the ballots of keys, which are stored as tombstones.
     pub tombstones: u64,
     /// The size of the log, in bytes.
     pub log_bytes: u64,
@@ -138,6 +139,8 @@ pub struct Store {
     cache: Cache,
     /// It changes only while all shards are locked, so it is stable under the lock of any one.
     epoch: AtomicU64,
+    /// Set once the store has a ballot or a lineage. Until then no request looks for one.
+    has_updates: AtomicBool,
     control: Mutex<ControlRecords>,
     merging: Mutex<MergeState>,
     /// The number of records that one step of a merge copies.
@@ -204,6 +207,10 @@ impl Store {
             return Err(StoreRefusal::BelowFloor(bound));
         }
 
+        if is_of_update(key, entry) && !self.has_updates.swap(true, Ordering::AcqRel) {
+            // The open segment may be of an older format. A program of that format would take this record for damage.
+            self.log.close_segment();
+        }
         // The append comes first, so that its failure leaves the cache and the table as they were.
         let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         let cached = old.map_or(CacheIndex::NONE, |slot| self.update_cache(key, entry, slot));
@@ -213,20 +220,22 @@ impl Store {
 
     /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the log.
     ///
-    /// It counts a hit or a miss. A missing or deleted key is a miss.
+    /// It counts a hit or a miss. A missing or deleted key is a miss, and so is an entry with a lineage.
     pub fn get(&self, epoch: Epoch, key: &Key) -> StoreResult<Lookup<Option<Entry>>> {
         let mut shard = self.shard_in(epoch, key)?;
         shard.reads += 1;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
-        let value = match slot {
-            Some(slot) if !slot.tombstone => Some(self.value(&mut shard, key, slot)?),
+        let found = match slot {
+            Some(slot) if !slot.tombstone && !slot.has_lineage => {
+                Some(slot.entry(Some(self.value(&mut shard, key, slot)?)))
+            }
             _ => {
                 // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
                 self.cache.count_miss(key);
-                None
+                slot.map(|slot| self.read_entry(key, slot)).transpose()?
             }
         };
-        Ok(Lookup { found: slot.map(|slot| slot.entry(value)), staged, floor })
+        Ok(Lookup { found, staged, floor })
     }
 
     /// Returns the newest version of `key`, without I/O.
@@ -246,9 +255,7 @@ impl Store {
     /// Returns the newest entry of `key`, bypassing the cache and the counters.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
-        let Some(slot) = shard.current(key) else { return Ok(None) };
-        let value = if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) };
-        Ok(Some(slot.entry(value)))
+        shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
     }
 
     /// Returns the cached value of `key`, without marking it as used or counting a read. For checkers.
@@ -406,7 +413,7 @@ impl Store {
 
     /// Replaces the cached value of `old`, if there is one, by that of `entry`. Returns the new index.
     fn update_cache(&self, key: &Key, entry: &Entry, old: Slot) -> CacheIndex {
-        let Some(value) = &entry.value else {
+        let (Some(value), None) = (&entry.value, &entry.lineage) else {
             self.cache.remove(key, old.version, old.cached);
             return CacheIndex::NONE;
         };
@@ -417,8 +424,19 @@ impl Store {
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
         match self.log.read(at)?.body {
             RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
-            // The checksum was right, so this is a bug and not a fault of the disk.
-            _ => panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii()),
+            _ => misplaced(key, at),
+        }
+    }
+
+    /// Returns the whole entry in `slot`, and reads the log if the slot does not have all of it. The caller holds the
+    /// shard's lock.
+    fn read_entry(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
+        if slot.tombstone && !slot.has_lineage {
+            return Ok(slot.entry(None));
+        }
+        match self.log.read(slot.at)?.body {
+            RecordBody::Version { key: found, entry } if found == *key && entry.version == slot.version => Ok(entry),
+            _ => misplaced(key, slot.at),
         }
     }
 
@@ -426,6 +444,17 @@ impl Store {
     fn staged(&self, at: Location) -> Option<LogPosition> {
         self.log.is_staged(at).then(|| at.into())
     }
+}
+
+/// Returns `true` if only an update writes such an entry.
+#[inline]
+fn is_of_update(key: &Key, entry: &Entry) -> bool {
+    key.is_ballot() || entry.lineage.is_some()
+}
+
+/// Reports a record that is not the one in the table. Its checksum was right, so this is a bug and no fault of the disk.
+fn misplaced(key: &Key, at: Location) -> ! {
+    panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii())
 }
 
 /// Returns the version up to which a missing `key` is known to be deleted, in a store that has `lost` this data.

@@ -36,6 +36,8 @@ pub struct Slot {
     pub version: Version,
     pub expires: Option<Time>,
     pub tombstone: bool,
+    /// True if its record has a lineage, which only the log keeps.
+    pub has_lineage: bool,
     /// The location of its record.
     pub at: Location,
     /// The index of its value in the cache. The value may have been evicted since.
@@ -44,7 +46,15 @@ pub struct Slot {
 
 impl Slot {
     pub fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
-        Slot { version: entry.version, expires: entry.expires, tombstone: entry.value.is_none(), at, cached }
+        let Entry { value, version, expires, lineage } = entry;
+        Slot {
+            version: *version,
+            expires: *expires,
+            tombstone: value.is_none(),
+            has_lineage: lineage.is_some(),
+            at,
+            cached,
+        }
     }
 
     /// Returns `true` for a tombstone, and for a value that has expired at `now`.
@@ -52,7 +62,7 @@ impl Slot {
         self.tombstone || self.expires.is_some_and(|at| at <= now)
     }
 
-    /// Returns the whole entry, given its value.
+    /// Returns the entry without its lineage, given its value.
     pub fn entry(&self, value: Option<Value>) -> Entry {
         Entry::new(value, self.version, self.expires)
     }
@@ -115,6 +125,17 @@ impl Table {
     ///
     /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
     pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
+        self.page_where(ranges, after, limit, |_| true)
+    }
+
+    /// Like [`Table::page`], with only the keys that `is_wanted` accepts.
+    pub fn page_where(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        limit: usize,
+        is_wanted: impl Fn(&Key) -> bool,
+    ) -> (Vec<(Key, Slot)>, bool) {
         let mut page = Vec::new();
         let first_shard = self.index(after.map_or(Token(0), Key::token));
         for index in first_shard..self.shards.len() {
@@ -127,7 +148,7 @@ impl Table {
             shard.slots.sort();
             let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
             let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
-            for (key, slot) in found.filter(|(key, slot)| !shard.is_droppable(key, slot)) {
+            for (key, slot) in found.filter(|(key, slot)| is_wanted(key) && !shard.is_droppable(key, slot)) {
                 // Only an entry beyond the limit shows that more follow.
                 if page.len() == limit {
                     return (page, true);

@@ -55,6 +55,8 @@ named_enum! {
         NotANumber = "KV-E137",
         /// E138: the key has a value that must not be overwritten.
         KeyExists = "KV-E138",
+        /// E139: the condition of a write does not hold.
+        ConditionFailed = "KV-E139",
         /// E140: a setting contradicts the data directory.
         SettingConflict = "KV-E140",
         /// E142: the session cannot go back.

@@ -2,6 +2,8 @@
 //!
 //! Most keys are short and are stored inline: creating, cloning or comparing one neither allocates nor follows a
 //! pointer. Longer keys are reference-counted.
+//!
+//! Each key has a hidden twin under which replicas store its [ballot](Key::ballot). No client can name that one.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -12,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::limits::MAX_KEY_BYTES;
-use super::{LimitError, Token};
+use super::{ByteString, LimitError, Token};
 
 /// A key and its token. Ordered by (token, bytes): the order of pages, cursors and tables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -38,6 +40,18 @@ impl Key {
         Ok(Key { token: Token(xxh3_64(bytes)), bytes: KeyBytes::new(bytes) })
     }
 
+    /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next in the order.
+    #[must_use]
+    pub fn ballot(&self) -> Key {
+        Key { token: self.token, bytes: KeyBytes::Ballot(self.bytes().into()) }
+    }
+
+    /// Returns `true` for the hidden key of a ballot.
+    #[inline]
+    pub fn is_ballot(&self) -> bool {
+        self.bytes.is_ballot()
+    }
+
     /// Returns the key's position on the ring.
     #[inline]
     pub fn token(&self) -> Token {
@@ -59,25 +73,50 @@ impl Hash for Key {
     }
 }
 
-/// Only the bytes are serialized. The reader computes the token again.
+/// Only the bytes are serialized. The reader computes the token again. No key is empty, so an empty string in front of
+/// them marks a ballot.
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(self.bytes())
+        if self.is_ballot() {
+            (ByteString(&[]), ByteString(self.bytes())).serialize(serializer)
+        } else {
+            (ByteString(self.bytes()),).serialize(serializer)
+        }
     }
 }
 
 /// Borrows the bytes from the input, so an invalid key is rejected before it is copied.
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Key, D::Error> {
-        Key::new(<&[u8]>::deserialize(deserializer)?).map_err(de::Error::custom)
+        deserializer.deserialize_tuple(2, KeyVisitor)
     }
 }
 
-/// The bytes of a key. Those that fit are always `Short` and padded with zeros, so the derived equality is right.
+struct KeyVisitor;
+
+impl<'de> de::Visitor<'de> for KeyVisitor {
+    type Value = Key;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key")
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(self, mut strings: A) -> Result<Key, A::Error> {
+        let first: &[u8] = strings.next_element()?.unwrap_or_default();
+        let key = match first {
+            [] => Key::new(strings.next_element::<&[u8]>()?.unwrap_or_default()).map(|key| key.ballot()),
+            bytes => Key::new(bytes),
+        };
+        key.map_err(de::Error::custom)
+    }
+}
+
+/// The bytes of a key. Those of a client that fit are `Short` and padded with zeros, so the derived equality is right.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
     Long(Arc<[u8]>),
+    Ballot(Arc<[u8]>),
 }
 
 impl KeyBytes {
@@ -93,8 +132,13 @@ impl KeyBytes {
     fn as_slice(&self) -> &[u8] {
         match self {
             KeyBytes::Short { length, bytes } => &bytes[..usize::from(*length)],
-            KeyBytes::Long(bytes) => bytes,
+            KeyBytes::Long(bytes) | KeyBytes::Ballot(bytes) => bytes,
         }
+    }
+
+    #[inline]
+    fn is_ballot(&self) -> bool {
+        matches!(self, KeyBytes::Ballot(_))
     }
 }
 
@@ -106,12 +150,15 @@ impl PartialOrd for KeyBytes {
 
 impl Ord for KeyBytes {
     fn cmp(&self, other: &KeyBytes) -> Ordering {
-        self.as_slice().cmp(other.as_slice())
+        self.as_slice().cmp(other.as_slice()).then_with(|| self.is_ballot().cmp(&other.is_ballot()))
     }
 }
 
 impl fmt::Debug for KeyBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_ballot() {
+            f.write_str("ballot of ")?;
+        }
         self.as_slice().fmt(f)
     }
 }

@@ -105,6 +105,23 @@ fn e133_suggested_node_exists() {
 }
 
 #[test]
+fn e139_condition_on_present_value_holds() {
+    advised("put a 1; put a 3 --if 2", "KV-E139", "a condition on what the key has now", "put a 3 --if 1");
+}
+
+#[test]
+fn e201_update_needs_its_majority_back() {
+    let failing = "kill node2; kill node3; advance 5s; incr a --consistency one";
+    advised(failing, "KV-E201", "a majority at every", "restart node2; advance 1s; incr a");
+}
+
+#[test]
+fn e202_increment_is_not_to_be_repeated() {
+    let stderr = text(&run("latency const:300; incr a --via node1", &[]).stderr);
+    assert_advises(&stderr, "KV-E202", "another incr could count it twice");
+}
+
+#[test]
 fn e134_another_name_is_free() {
     advised("addnode NODE1", "KV-E134", "choose another name", "addnode node4");
 }

@@ -37,6 +37,7 @@ fn write(key: &[u8]) -> WriteReport {
         hinted: Vec::new(),
         existed: true,
         took: Time(1_349),
+        value: None,
     }
 }
 

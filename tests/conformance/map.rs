@@ -20,6 +20,7 @@ impl Backend for MapBackend {
             }
             KeyAction::Put(value) => written(&request.key, self.0.insert(key, value).is_some()),
             KeyAction::Delete => written(&request.key, self.0.remove(&key).is_some()),
+            KeyAction::Change(_) => return Err(Error::Unsupported { what: "a change", on: "a map", instead: "put" }),
         }))
     }
 

@@ -214,6 +214,28 @@ fn unsupported_http_requests_are_rejected() {
     assert_eq!(http.ask("PUT", "/kv/k", b"1234567890").status, 200);
 }
 
+#[test]
+fn if_match_loses_no_update() {
+    for mode in ["--fast", "--realtime"] {
+        let server = Server::start(mode);
+        assert_eq!(server.http().ask_with("PUT", "/kv/n", b"0", &[("If-None-Match", "*")]).status, 200);
+        let increment = |http: &Http| {
+            let read = http.get("n");
+            let next = (read.text().parse::<u32>().unwrap() + 1).to_string();
+            let tag = read.fields["etag"].to_str().unwrap();
+            let status = http.ask_with("PUT", "/kv/n", next.as_bytes(), &[("If-Match", tag)]).status;
+            assert!([200, 412].contains(&status), "{mode}: {status}");
+            status == 200
+        };
+        thread::scope(|scope| {
+            for http in [(); 4].map(|()| server.http()) {
+                scope.spawn(move || (0..10).for_each(|_| while !increment(&http) {}));
+            }
+        });
+        assert_eq!(server.redis().ask(&["INCR", "n"]), "41", "{mode}");
+    }
+}
+
 fn http_and_redis_share_data(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     assert_eq!(redis.ask(&["SET", "a", "by redis"]), "OK");

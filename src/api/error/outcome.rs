@@ -44,6 +44,7 @@ pub(crate) fn error(
     let is_write = attempt == ReadOrWrite::Write;
     let (need, replicas) = match outcome {
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
+        &Ok(Outcome::Contended { may_have_written }) => return Error::Contended { may_have_written },
         Ok(Outcome::Failed(votes)) => {
             let missing = missing(votes, attempt, "not waited for", facts);
             return Error::NoQuorum { is_write, needed: votes.needed.into(), reachable: votes.acks.len(), missing };
@@ -118,6 +119,7 @@ fn missing(
 ) -> Vec<(String, Cow<'static, str>)> {
     let known = |reason| match reason {
         FailureReason::NoAnswer => default,
+        FailureReason::TimedOut => "no answer",
         FailureReason::ReadOnly => DISK_FULL,
         FailureReason::Stopped if attempt == ReadOrWrite::Read => "cannot read its log",
         FailureReason::Stopped => FLUSH_FAILED,

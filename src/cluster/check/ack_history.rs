@@ -73,6 +73,8 @@ pub(in crate::cluster) struct KeyHistory {
     deleting: BTreeSet<Version>,
     /// The versions that expire, and when.
     expiring: Vec<(Version, Time)>,
+    /// The values that an update has stored again: each new version, and the id of the write. A clear goes by the id.
+    rewritten: Vec<(Version, Version)>,
     /// The newest write that may or may not have taken effect.
     indeterminate: Option<Box<TimedWrite>>,
 }
@@ -152,6 +154,12 @@ impl KeyHistory {
         self.deleted = self.deleted.max(self.deleting.take(&version));
     }
 
+    /// Notes that the values up to the id `before` are gone, also those that have a higher version.
+    fn clear_rewritten(&mut self, before: Version) {
+        let cleared = self.rewritten.extract_if(.., |(_, id)| *id <= before);
+        self.expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
+    }
+
     /// Returns true if the key has no value and no newer delete is under way.
     fn can_be_forgotten(&self, now: Time) -> bool {
         let Some(write) = &self.acked else { return self.deleting.is_empty() };
@@ -171,8 +179,11 @@ impl AckHistory {
     /// Notes an entry that a client wants written.
     pub fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.entry(key.clone()).or_default();
-        if entry.value.is_none() {
-            history.deleting.insert(entry.version);
+        match (&entry.value, &entry.lineage) {
+            (None, None) => _ = history.deleting.insert(entry.version),
+            // An update may send several entries, and only the last one has an outcome.
+            (None, Some(_)) => history.deleted = history.deleted.max(Some(entry.version)),
+            (Some(_), _) => {}
         }
 
         // The rest grows with every write, so it is left out if memory is limited.
@@ -184,6 +195,10 @@ impl AckHistory {
             history.written.insert(index, hash);
             if let Some(expires) = entry.expires {
                 history.expiring.push((entry.version, expires));
+            }
+            if entry.id() < entry.version {
+                history.rewritten.push((entry.version, entry.id()));
+                history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
             }
         }
     }
@@ -230,6 +245,9 @@ impl AckHistory {
     /// another node knows that it `is_deleted`.
     pub fn on_recovered(&mut self, key: &Key, entry: &Entry, node: NodeId, owners: &[NodeId], is_deleted: bool) {
         self.is_recovered = true;
+        if key.is_ballot() {
+            return;
+        }
         self.on_write(key, entry);
         if !is_deleted {
             self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
@@ -243,6 +261,7 @@ impl AckHistory {
         // Each key changes on its own, so the order of the hash map does not matter.
         self.keys.values_mut().for_each(|history| {
             history.acked.take_if(|write| write.version <= before);
+            history.clear_rewritten(before);
         });
     }
 
@@ -333,6 +352,11 @@ impl AckHistory {
         self.keys.get(key)
     }
 
+    /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are tombstones.
+    pub fn may_be_deleted_since(&self, key: &Key, version: Version, now: Time) -> bool {
+        key.is_ballot() || self.get(key).is_some_and(|history| history.may_be_deleted_since(version, now))
+    }
+
     /// Returns the newest acknowledged write of a key.
     pub fn newest(&self, key: &Key) -> Option<&AckedWrite> {
         self.get(key)?.acked.as_ref()
@@ -370,7 +394,8 @@ impl AckHistory {
             history.written.binary_search(&hash(entry)).is_ok()
                 || (entry.value.is_none() && history.expiring.iter().any(has_expired))
         };
-        self.sweeps_at.is_some() || self.get(key).is_some_and(is_in)
+        // A ballot is a tombstone, and no client writes it.
+        self.sweeps_at.is_some() || (key.is_ballot() && entry.value.is_none()) || self.get(key).is_some_and(is_in)
     }
 
     /// Returns the power losses that took this version from a node.

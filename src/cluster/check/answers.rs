@@ -10,7 +10,7 @@ use crate::node::{ClientAnswer, ClientOp};
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Reply;
-use crate::protocol::operation::{NodeList, Outcome};
+use crate::protocol::operation::{Effect, NodeList, Outcome};
 use crate::types::{Entry, Key, NodeId, Time};
 
 impl Checkers {
@@ -37,7 +37,10 @@ impl Checkers {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        self.check_new_version(world, node, key, entry.version);
+        // An update has taken its version a round earlier, and the node's own replica may have gone on since.
+        if entry.lineage.is_none() {
+            self.check_new_version(world, node, key, entry.version);
+        }
 
         // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a reopening.
         let cleared = world.topology.record().cleared_before.time;
@@ -45,15 +48,29 @@ impl Checkers {
             self.clear_outlived = cleared.plus(MAX_AHEAD);
         }
 
-        // The history trusts the node for the version only: the value comes from the client.
-        let (value, expires) = match world.clients.open.get(&id).map(|client| &client.request.op) {
+        // The history trusts the node for the version only: the value comes from the client. That of an update follows
+        // from the old value, and is judged by what clients see (KV-14).
+        let client = world.clients.open.get(&id).filter(|_| entry.lineage.is_none());
+        let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
-            None => (entry.value.clone(), entry.expires),
+            Some(ClientOp::Change { .. }) | None => (entry.value.clone(), entry.expires),
         };
-        self.acks.on_write(key, &Entry::new(value, entry.version, expires));
+        self.acks.on_write(key, &Entry { value, expires, ..entry.clone() });
 
         // If a write gets another version, it keeps the start that was noted with its first one.
+        self.on_write_start(world, node, id, key, replicas);
+    }
+
+    /// Notes the state of a key at the start of a write that `node` coordinates, unless that start is known.
+    pub(super) fn on_write_start(
+        &mut self,
+        world: &World,
+        node: NodeId,
+        id: OperationId,
+        key: &Key,
+        replicas: NodeList,
+    ) {
         let Some(notes) = self.processes.get_mut(&node) else { return };
         let holds = |node, version| world.version_at(node, key) >= Some(version);
         notes.write_starts.entry(id).or_insert_with(|| self.acks.start_write(key, replicas, world.now, holds));
@@ -100,7 +117,7 @@ impl Checkers {
             }
             Ok(Outcome::Found { .. }) => self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
             Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
-            Ok(Outcome::Indeterminate(_)) | Err(_) => {}
+            Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) | Err(_) => {}
         }
         self.record_write(world, node, answer);
 
@@ -121,13 +138,14 @@ impl Checkers {
 
     /// Enters an acknowledged or indeterminate write in the ack history.
     fn record_write(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
-        let Some(entry) = &answer.written else { return };
         let Some(notes) = self.processes.get_mut(&node) else { return };
         let Some(start) = notes.write_starts.remove(&answer.operation) else { return };
+        let Some(entry) = answer.written.as_ref().filter(|_| answer.is_write) else { return };
 
         let key = &answer.key;
         let now = world.now;
         match &answer.outcome {
+            Ok(Outcome::Stored { .. }) if matches!(answer.effect, Some(Effect::Unchanged(_))) => {}
             Ok(Outcome::Stored { newer, .. }) => {
                 // A node that confirmed as a future owner drops its copy if that ring change has aborted.
                 let holds = |node: &NodeId| world.keeps_confirmed(*node, key);
@@ -144,7 +162,9 @@ impl Checkers {
                     self.violations.report(world, [finding]);
                 }
             }
-            Ok(Outcome::Indeterminate(_)) => self.acks.on_indeterminate(key, entry, &start, now),
+            Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) => {
+                self.acks.on_indeterminate(key, entry, &start, now)
+            }
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }

@@ -15,7 +15,7 @@ use crate::cluster::world::clients::PendingClient;
 use crate::cluster::world::event::SimEvent;
 use crate::cluster::world::host::HostProcess;
 use crate::cluster::world::observation::{Crash, LossCause, Observation, Sink};
-use crate::node::{CommitResult, NodeEvent};
+use crate::node::{ClientOp, CommitResult, NodeEvent};
 use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::HintOutcome;
@@ -93,6 +93,11 @@ impl Sink for Checkers {
                 self.begin_exchange(world, id, client);
                 self.probe_coordinator(world, *coordinator, &request.key);
                 self.on_request(world, id, &request.key, request.level);
+                // It names its entry only after a round trip, in which later writes may have ended.
+                if let ClientOp::Change { .. } = request.op {
+                    let replicas = world.topology.replicas(request.key.token()).as_slice().iter().copied().collect();
+                    self.on_write_start(world, *coordinator, id, &request.key, replicas);
+                }
             }
             Observation::Decided { node, answer } => self.on_decided(world, node, answer),
             Observation::Answered { id, client, .. } => {
@@ -206,12 +211,8 @@ impl Checkers {
         match &envelope.body {
             Body::Request(request) => {
                 match request {
-                    Request::Put { key, origin: Origin::Client | Origin::Hint | Origin::Unconfirmed, .. } => {
-                        match &mut self.watcher {
-                            Some(watcher) => _ = watcher.last_puts.insert(key.clone(), world.now),
-                            None => self.last_put = world.now,
-                        }
-                    }
+                    Request::Put { key, origin, .. } if *origin != Origin::ReadRepair => self.on_put(world, key),
+                    Request::Prepare { key, .. } => self.on_put(world, &key.ballot()),
                     Request::Get { .. } => self.event.reader = Some(node),
                     _ => {}
                 }
@@ -247,6 +248,14 @@ impl Checkers {
                 }
             }
             Body::RolledBack { .. } => {}
+        }
+    }
+
+    /// Notes that a replica gets an entry which no other may have yet.
+    fn on_put(&mut self, world: &World, key: &Key) {
+        match &mut self.watcher {
+            Some(watcher) => _ = watcher.last_puts.insert(key.clone(), world.now),
+            None => self.last_put = world.now,
         }
     }
 

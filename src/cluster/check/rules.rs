@@ -110,7 +110,7 @@ pub fn is_majority(level: Level) -> bool {
 
 /// Displays a key as violations name it.
 pub(crate) fn shown(key: &Key) -> impl Display {
-    key.bytes().escape_ascii()
+    format!("{}{}", if key.is_ballot() { "the ballot of " } else { "" }, key.bytes().escape_ascii())
 }
 
 /// Displays a version, or its absence, as violations name it.

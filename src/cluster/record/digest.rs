@@ -59,6 +59,7 @@ fn request_digest(request: &Request) -> Digest {
     match request {
         Request::Put { epoch, entry, origin, .. } => Digest(epoch.0).entry(entry).numbers([*origin as u64]),
         Request::Get { epoch, .. } | Request::Version { epoch, .. } | Request::Restored { epoch } => Digest(epoch.0),
+        Request::Prepare { epoch, ballot, .. } => Digest(epoch.0).version(ballot),
         Request::Sync { epoch, floors } => Digest(epoch.0).floors(floors),
         Request::Digest { epoch, groups } => groups.iter().fold(Digest(epoch.0), |digest, group| digest.ranges(group)),
         Request::Promise { epoch, ranges, version } | Request::RaiseFloor { epoch, ranges, version } => {

@@ -17,7 +17,7 @@ use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::message::Reply;
 use crate::protocol::ring_change::{ChangeOutcome, TransferStats};
-use crate::types::{NodeId, Time, named_enum};
+use crate::types::{KeyChange, NodeId, Time, named_enum};
 
 named_enum! {
     /// The kind of a client operation.
@@ -32,8 +32,10 @@ named_enum! {
 impl OperationKind {
     pub(super) fn of(op: &ClientOp) -> OperationKind {
         match op {
-            ClientOp::Put { value: Some(_), .. } => OperationKind::Put,
-            ClientOp::Put { value: None, .. } | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { value: None, .. }
+            | ClientOp::Change { change: KeyChange::Write { value: None, .. }, .. }
+            | ClientOp::Delete => OperationKind::Delete,
+            ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
             ClientOp::Get => OperationKind::Get,
         }
     }

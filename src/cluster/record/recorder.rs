@@ -37,7 +37,7 @@ use crate::protocol::agent::AgentEvent;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::membership::MembershipEvent;
-use crate::types::{Key, NodeId, Version, escape};
+use crate::types::{Key, KeyChange, NodeId, Version, escape};
 
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Recorder {
@@ -309,8 +309,12 @@ impl Recorder {
         let replicas = replicas.iter().map(|node| world.shared_label(*node)).collect();
         let token = format!("{:016x}", key.token().0);
         let key = text(key);
-        let value =
-            if let ClientOp::Put { value, .. } = &request.op { value.as_ref().map(ShortValue::text) } else { None };
+        let value = match &request.op {
+            ClientOp::Put { value, .. } | ClientOp::Change { change: KeyChange::Write { value, .. }, .. } => {
+                value.as_ref().map(ShortValue::text)
+            }
+            _ => None,
+        };
         let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
         self.tape.push(GroupId::Operation(op), world.now, || RecordedEvent::Start(Box::new(start)));
     }

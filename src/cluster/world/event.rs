@@ -72,7 +72,7 @@ impl Envelope {
     pub(crate) fn key(&self) -> Option<&Key> {
         match &self.body {
             Body::Request(Request::Put { key, .. } | Request::Get { key, .. }) => Some(key),
-            Body::Request(Request::Version { key, .. }) => Some(key),
+            Body::Request(Request::Version { key, .. } | Request::Prepare { key, .. }) => Some(key),
             _ => None,
         }
     }
@@ -103,6 +103,8 @@ fn request_name(request: &Request) -> &'static str {
     match request {
         Request::Put { origin: Origin::Hint, .. } => "hint",
         Request::Put { origin: Origin::ReadRepair, .. } => "write back",
+        Request::Put { origin: Origin::Accept, .. } => "accept",
+        Request::Prepare { .. } => "prepare",
         Request::Put { entry, .. } if entry.value.is_none() => "put tombstone",
         Request::Put { .. } => "put",
         Request::Get { .. } => "get",

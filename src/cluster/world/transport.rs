@@ -222,9 +222,7 @@ impl World {
 fn identity(envelope: &Envelope) -> [u64; 2] {
     let subject = match (&envelope.body, envelope.request_id) {
         (_, RequestId::Change { id, .. }) => id,
-        (Body::Request(Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. }), _) => {
-            key.token().0
-        }
+        (Body::Request(_), _) => envelope.key().map_or(0, |key| key.token().0),
         (Body::Answer(Ok(reply)), _) => reply.token().map_or(0, |token| token.0),
         _ => 0,
     };

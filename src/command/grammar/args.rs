@@ -8,6 +8,7 @@ use super::{ArgKind, Command, Flag, HelpSubject, Query, Spec, level};
 use crate::api::RequestOptions;
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, suggest, units};
+use crate::types::{Condition, KeyChange};
 
 /// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
 ///
@@ -18,7 +19,7 @@ pub(in crate::command) struct Args {
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,
     arguments: VecDeque<Vec<u8>>,
-    flags: Vec<(&'static str, String)>,
+    flags: Vec<(&'static str, Vec<u8>)>,
 }
 
 impl Args {
@@ -84,7 +85,7 @@ impl Args {
         if self.has(flag.name) {
             return Err(self.bad_flag(flag.name, "is given twice"));
         }
-        self.flags.push((flag.name, into_text(value)));
+        self.flags.push((flag.name, value));
         Ok(())
     }
 
@@ -134,7 +135,11 @@ impl Args {
 
     /// Converts the value of a flag with `parse`. Returns `None` if the flag was not given.
     pub(super) fn flag<T>(&self, name: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
-        self.flags.iter().find(|(flag, _)| *flag == name).and_then(|(_, value)| parse(value))
+        parse(str::from_utf8(self.flag_bytes(name)?).ok()?)
+    }
+
+    fn flag_bytes(&self, name: &str) -> Option<&[u8]> {
+        self.flags.iter().find(|(flag, _)| *flag == name).map(|(_, value)| value.as_slice())
     }
 
     pub(super) fn flag_text(&self, name: &str) -> Option<String> {
@@ -158,9 +163,29 @@ impl Args {
         }
     }
 
+    /// Returns the command that writes `value` to `key`, or deletes the key, with `--if`, `--if-absent` or `--if-version`.
+    pub(super) fn write(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Command, UsageError> {
+        let given = [
+            ("--if", self.flag_bytes("--if").map(|old| Condition::Value(old.into()))),
+            ("--if-absent", self.has("--if-absent").then_some(Condition::Absent)),
+            ("--if-version", self.flag("--if-version", |text| text.parse().ok()).map(Condition::Version)),
+        ];
+        let mut conditions = given.into_iter().filter_map(|(flag, condition)| Some((flag, condition?)));
+        let options = self.request();
+        Ok(match (conditions.next(), conditions.next(), value) {
+            (_, Some((second, _)), _) => return Err(self.bad_flag(second, "cannot be used with another condition")),
+            (Some((_, condition)), None, value) => {
+                Command::Change { key, change: KeyChange::Write { value: value.map(Into::into), condition }, options }
+            }
+            (None, None, Some(value)) => Command::Put { key, value, options },
+            (None, None, None) => Command::Delete { key, options },
+        })
+    }
+
     /// Takes all arguments and flags as a [`Query`].
     pub(super) fn query(&mut self) -> Result<Command, UsageError> {
-        Ok(Command::Query(Query { spec: self.spec, arguments: self.texts(), flags: std::mem::take(&mut self.flags) }))
+        let flags = self.flags.drain(..).map(|(name, value)| (name, into_text(value))).collect();
+        Ok(Command::Query(Query { spec: self.spec, arguments: self.texts(), flags }))
     }
 
     pub(super) fn missing(&self, name: &'static str) -> UsageError {

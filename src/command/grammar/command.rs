@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::HelpSubject;
 use super::query::Query;
 use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
-use crate::types::{Level, Time};
+use crate::types::{KeyChange, Level, Time};
 
 /// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub enum Command {
     Get { key: Vec<u8>, quiet: bool, options: RequestOptions },
     /// `del KEY`
     Delete { key: Vec<u8>, options: RequestOptions },
+    /// `put` or `del` with `--if OLD`, `--if-absent` or `--if-version V`; and `incr KEY [N]`
+    Change { key: Vec<u8>, change: KeyChange, options: RequestOptions },
     /// `exists KEY`
     Exists { key: Vec<u8>, options: RequestOptions },
     /// `mput KEY VALUE ..`
@@ -150,6 +152,7 @@ impl Command {
             Command::Put { key, .. }
             | Command::Get { key, .. }
             | Command::Delete { key, .. }
+            | Command::Change { key, .. }
             | Command::Exists { key, .. }
             | Command::ExplainPut { key, .. }
             | Command::ExplainGet { key, .. }
@@ -174,6 +177,7 @@ impl Command {
             Command::Put { options, .. }
             | Command::Get { options, .. }
             | Command::Delete { options, .. }
+            | Command::Change { options, .. }
             | Command::Exists { options, .. }
             | Command::PutMany { options, .. }
             | Command::GetMany { options, .. }

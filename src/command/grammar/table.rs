@@ -5,15 +5,20 @@ use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, S
 use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
+use crate::types::KeyChange;
 
 /// All commands.
 pub static SPECS: &[Spec] = &[
     command(Data, "put", "write a key", &[KEY, VALUE])
         .aliases(&["set"])
-        .flags(&[TTL, CONSISTENCY, VIA])
+        .flags(&[TTL, CONSISTENCY, VIA, IF, switch("--if-absent", "only if the key has no value"), IF_VERSION])
         .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3. The output begins with the first replica that has stored it, in brackets.")
         .example("put apple 1")
-        .build(|args| Ok(Command::Put { key: args.bytes()?, value: args.bytes()?, options: args.request() })),
+        .build(|args| {
+            let key = args.bytes()?;
+            let value = args.bytes()?;
+            args.write(key, Some(value))
+        }),
     command(Data, "get", "read a key", &[KEY])
         .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
         .summary("Reads a key from its replicas: by default from a quorum, 2 of 3. Prints the newest value, or (nil) if there is none.")
@@ -21,10 +26,22 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() })),
     command(Data, "del", "delete a key", &[KEY])
         .aliases(&["remove"])
-        .flags(&[CONSISTENCY, VIA])
+        .flags(&[CONSISTENCY, VIA, IF, IF_VERSION])
         .summary("Deletes a key, by writing a tombstone to its replicas.")
         .example("del apple")
-        .build(|args| Ok(Command::Delete { key: args.bytes()?, options: args.request() })),
+        .build(|args| {
+            let key = args.bytes()?;
+            args.write(key, None)
+        }),
+    command(Data, "incr", "add to a number, and lose no other client's update", &[KEY, optional("N", ArgKind::Integer)])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Adds N, or 1, to the number that a key holds, and prints the sum. A key without a value counts as 0. No other write comes between the read and the write: see help cas.")
+        .example("incr visits")
+        .build(|args| {
+            let key = args.bytes()?;
+            let change = KeyChange::Increment(args.optional(|text| text.parse().ok()).unwrap_or(1));
+            Ok(Command::Change { key, change, options: args.request() })
+        }),
     command(Data, "fill", "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes the keys key1 to keyN, one after the other, with the values value1 to valueN. N is at most 1,000,000.")
@@ -537,6 +554,8 @@ const WEIGHT: Flag =
     option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
 const TTL: Flag =
     option("--ttl", required("D", ArgKind::Lifetime), "time to live, after which the key expires: 10ms, 5s, 2m");
+const IF: Flag = option("--if", required("OLD", ArgKind::Value), "only if the key has this value: see help cas");
+const IF_VERSION: Flag = option("--if-version", required("V", ArgKind::Version), "only if its value has this version");
 const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
 const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
 const AS: Flag = option("--as", NAMED_NODE, "shows the view of this node, which must be up");

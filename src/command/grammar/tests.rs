@@ -29,6 +29,8 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Node | ArgKind::NewNode => "node1",
         ArgKind::Duration | ArgKind::Lifetime => "5s",
         ArgKind::Count => "3",
+        ArgKind::Integer => "-3",
+        ArgKind::Version => "1004210.1.0",
         ArgKind::Weight => "0.5",
         ArgKind::Level => "ALL",
         ArgKind::Mix => "90/10",
@@ -55,8 +57,8 @@ fn every_command_parses_with_all_arguments() {
             for argument in (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)]) {
                 line += &format!(" {}", sample(argument.kind));
             }
-            // `check` takes either --all or --history.
-            for flag in spec.flags.iter().filter(|flag| flag.name != "--history") {
+            // `check` takes either --all or --history, and a write takes one condition.
+            for flag in spec.flags.iter().filter(|flag| flag.name != "--history" && !flag.name.starts_with("--if-")) {
                 line += &format!(" {}", flag.name);
                 line += &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
             }

@@ -124,6 +124,9 @@ impl InlineDriver {
                 Step::Hint { .. } => {
                     self.missed.fetch_add(1, Ordering::Relaxed);
                 }
+                Step::Outvoted(_) | Step::NewBallot { .. } | Step::Propose(_) => {
+                    unreachable!("the store heeds no ballots: its locks keep the writes of a key apart")
+                }
                 Step::Answer(outcome) => state.outcome = Some(Ok(outcome)),
                 Step::Wait if state.held_replies > 0 => return,
                 // Replicas answer at once, so with nothing held back the operation waits only for time to pass.

@@ -121,6 +121,8 @@ impl Replica {
         let mut last_position = None;
         for (key, entry) in page {
             self.check_replica(epoch, key)?;
+            let cleared = self.as_cleared(entry);
+            let entry = cleared.as_ref().unwrap_or(entry);
             let (position, is_fresh) = match self.store.absorb(epoch, key, entry) {
                 Ok(PutResult::Applied { position, known }) => {
                     applied += 1;

@@ -107,7 +107,7 @@ fn only_its_target_ends_a_hint() {
         node.receive(&now, message(from, 1, RequestId::Hint { run: node.run(), id }, Body::Answer(answer)));
         node.hints().kept(id).is_some()
     };
-    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None });
+    let stored = |key: &Key| Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO });
     assert!(is_kept_after(3, stored(&key)));
     assert!(is_kept_after(2, stored(&Key::new("pear").unwrap())));
     assert!(!is_kept_after(2, stored(&key)));

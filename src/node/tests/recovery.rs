@@ -7,7 +7,7 @@ const SETTLED: Time = Time(20 * Time::SECOND.0);
 
 impl Net {
     /// Cuts the power of a node, and starts it again on what it had synced.
-    fn lose_power(&mut self, id: u32) {
+    pub(super) fn lose_power(&mut self, id: u32) {
         self.kill(id);
         self.process_disks[&NodeId(id)].power_loss().unwrap();
         self.boot += 1;
@@ -15,13 +15,13 @@ impl Net {
     }
 
     /// Stops a node, and returns a copy of its disk.
-    fn back_up(&mut self, id: u32) -> MemoryDisk {
+    pub(super) fn back_up(&mut self, id: u32) -> MemoryDisk {
         self.kill(id);
         self.disks[&NodeId(id)].after_kill()
     }
 
     /// Starts a node that is down, on `disk` in place of its own.
-    fn start_on(&mut self, id: u32, disk: MemoryDisk) {
+    pub(super) fn start_on(&mut self, id: u32, disk: MemoryDisk) {
         self.disks.insert(NodeId(id), disk);
         self.start(id, Arc::new(Topology::empty(3, 16)), None);
     }
@@ -34,7 +34,11 @@ impl Net {
     }
 
     /// Plays events until `is_done`. Takes the messages that `is_held` off the network, and returns them.
-    fn hold_until(&mut self, is_held: impl Fn(&Envelope) -> bool, is_done: impl Fn(&Net) -> bool) -> Vec<Envelope> {
+    pub(super) fn hold_until(
+        &mut self,
+        is_held: impl Fn(&Envelope) -> bool,
+        is_done: impl Fn(&Net) -> bool,
+    ) -> Vec<Envelope> {
         let (mut held, until) = (Vec::new(), self.monotonic.plus(SETTLED));
         loop {
             self.collect();
@@ -56,12 +60,12 @@ impl Net {
         find(self).unwrap()
     }
 
-    fn deliver(&mut self, envelope: Envelope) {
+    pub(super) fn deliver(&mut self, envelope: Envelope) {
         let now = self.now();
         self.node(envelope.to.0).receive(&now, envelope);
     }
 
-    fn is_recovering(&self, id: u32) -> bool {
+    pub(super) fn is_recovering(&self, id: u32) -> bool {
         self.nodes[&NodeId(id)].replica().is_recovering()
     }
 }

@@ -12,6 +12,9 @@
 //! acknowledged when the get began, so it may be ordered after the get. And acknowledgements of the write-back must not
 //! count for another version.
 //!
+//! If a replica has prepared a ballot above the winner, an update may be about to write without having seen the winner.
+//! The get then continues as an update itself: see `update.rs`.
+//!
 //! Below a majority there is no such guarantee, and the client does not wait for repairs. If the driver wants it, the
 //! other replicas are asked for their versions after the answer, and the stale ones get the newest entry (DeCandia et
 //! al., "Dynamo", 2007, section 5).
@@ -21,7 +24,7 @@ use std::collections::BTreeSet;
 use super::progress::{PendingReplan, ProgressState};
 use super::read::QuorumRead;
 use super::write::{QuorumWrite, is_done};
-use super::{MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
+use super::{Goal, MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
 use crate::ring::topology::{ReadPlan, WritePlan};
@@ -40,6 +43,10 @@ pub struct Get {
     is_blocking: bool,
     /// See [`Operation::repair_in_background`].
     in_background: bool,
+    /// See [`Operation::heed_ballots`].
+    pub(super) heeds_ballots: bool,
+    /// The highest ballot in the answers to the read.
+    ballot: Version,
     state: GetState,
     replan: PendingReplan,
     /// Set at the deadline. Nothing is sent afterwards.
@@ -56,6 +63,8 @@ enum GetState {
     Comparing,
     /// The client has its answer. Replies may still arrive.
     Answered,
+    /// The winner lacks votes, and the driver has not been told yet.
+    Outvoted,
     Closed,
 }
 
@@ -71,6 +80,8 @@ impl Operation {
             repair: None,
             is_blocking: plan.blocking_repair,
             in_background: false,
+            heeds_ballots: false,
+            ballot: Version::ZERO,
             state: GetState::Open,
             replan: PendingReplan::default(),
             timed_out: false,
@@ -118,7 +129,7 @@ impl Operation {
     }
 
     fn as_get(&mut self) -> &mut Get {
-        let Operation::Get(get) = self else { unreachable!("the driver treats a put as a get") };
+        let Operation::Get(get) = self else { unreachable!("the driver treats another operation as a get") };
         get
     }
 }
@@ -129,6 +140,9 @@ impl Get {
         if self.state == GetState::Open {
             match self.advance() {
                 Verdict::Won => return self.answer(),
+                Verdict::Lost if self.repair.as_ref().is_some_and(|repair| repair.is_outvoted()) => {
+                    self.state = GetState::Outvoted
+                }
                 // Under a newer topology the get may still succeed.
                 Verdict::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
                 Verdict::Lost | Verdict::Pending => {}
@@ -141,6 +155,11 @@ impl Get {
             }
         } else if self.state == GetState::Comparing && self.read.progress.is_quiet() {
             self.compare();
+        }
+
+        if self.state == GetState::Outvoted {
+            self.state = GetState::Closed;
+            return Step::Outvoted(Goal::Get);
         }
 
         if self.timed_out || (self.state == GetState::Answered && self.is_quiet()) {
@@ -181,6 +200,11 @@ impl Get {
     fn pick_winner(&mut self) -> Verdict {
         self.winner = self.read.finish();
         let newest = self.winner.as_ref().map(|winner| winner.version);
+        // A ballot at or below a floor can no longer be accepted.
+        if self.ballot > self.read.floor && Some(self.ballot) > newest && self.heeds_ballots && self.is_blocking {
+            self.state = GetState::Outvoted;
+            return Verdict::Pending;
+        }
 
         // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
         let is_moving = self.is_blocking && self.repair_plan.next.is_some();
@@ -215,7 +239,9 @@ impl Get {
     fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {
         let key = self.read.key.clone();
         let absent = self.read.progress.absent;
-        Box::new(QuorumWrite::new(self.repair_plan, key, winner.clone(), Origin::ReadRepair, absent))
+        let mut repair = Box::new(QuorumWrite::new(self.repair_plan, key, winner.clone(), Origin::ReadRepair, absent));
+        repair.heeds_ballots = self.heeds_ballots && self.is_blocking;
+        repair
     }
 
     /// Returns `true` if all replicas are compared after the answer.
@@ -269,12 +295,14 @@ impl Get {
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
         let was_asked = self.read.progress.asked(from).is_some();
         match (answer, &mut self.repair) {
-            (Ok(Reply::Value { entry, floor, .. }), _) if was_asked => {
-                self.on_late_version(from, entry.as_ref().map(|entry| entry.version));
+            (Ok(Reply::Value { entry, floor, ballot, .. }), _) if was_asked => {
+                self.ballot = self.ballot.max(ballot);
+                self.on_late_version(from, entry.as_ref().map(|entry| entry.version), ballot);
                 self.read.on_value(from, entry, floor);
             }
-            (Ok(Reply::Version { version, floor, .. }), _) if was_asked => {
-                self.on_late_version(from, version);
+            (Ok(Reply::Version { version, floor, ballot, .. }), _) if was_asked => {
+                self.ballot = self.ballot.max(ballot);
+                self.on_late_version(from, version, ballot);
                 self.read.on_version(from, version, floor, false);
             }
             (Ok(reply), Some(repair)) => repair.on_reply(from, Ok(reply), &mut self.replan),
@@ -289,12 +317,13 @@ impl Get {
 
     /// Handles a version that arrives after the winner is known: it counts for the write-back, or reveals one more
     /// stale replica.
-    fn on_late_version(&mut self, from: NodeId, version: Option<Version>) {
+    fn on_late_version(&mut self, from: NodeId, version: Option<Version>, ballot: Version) {
         let Some(winner) = &self.winner else { return };
         let is_up_to_date = version >= Some(winner.version);
         if self.state == GetState::Open
             && is_up_to_date
             && let Some(repair) = &mut self.repair
+            && !repair.is_below(ballot)
         {
             repair.count(from);
         } else if self.state == GetState::Answered && !is_up_to_date {
@@ -347,6 +376,7 @@ impl Get {
         let mut widened = false;
         match (self.state, &mut self.repair) {
             (GetState::Open, None) => widened = self.read.widen(),
+            (GetState::Open, Some(repair)) if repair.is_outvoted() => self.state = GetState::Outvoted,
             (GetState::Open, Some(repair)) => repair.retry(),
             // The client has its answer, so the comparison goes on without the silent replicas.
             (GetState::Comparing, _) => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use self::ProgressState::{Due, Failed, Floored, Idle, Outdated, Sent, TopologyDue, TopologySent};
+use self::ProgressState::{Due, Failed, Floored, Idle, Outdated, Outvoted, Sent, TopologyDue, TopologySent};
 use super::node_list::{MAX_PLAN_NODES, NodeList};
 use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::Request;
@@ -31,6 +31,8 @@ pub enum ProgressState {
     Failed(FailureReason),
     /// The replica's floor has refused the put. It may accept a higher version.
     Floored,
+    /// The replica has answered, but its answer is no vote: it knows a higher ballot.
+    Outvoted,
 }
 
 /// One replica of a plan. A read keeps the replica's answer in `vote`.
@@ -72,7 +74,7 @@ impl<T> ReplicaProgress<T> {
     fn failure_reason(&self) -> FailureReason {
         match self.state {
             Failed(reason) => reason,
-            Outdated | Floored => FailureReason::Refused,
+            Outdated | Floored | Outvoted => FailureReason::Refused,
             _ => FailureReason::NoAnswer,
         }
     }

@@ -7,9 +7,9 @@
 
 use super::progress::PendingReplan;
 use super::write::QuorumWrite;
-use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
+use super::{Goal, NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::hlc::is_from_future;
-use crate::protocol::message::{Origin, Refusal, Reply};
+use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::Verdict;
 use crate::ring::topology::WritePlan;
 use crate::types::{Entry, Key, NodeId, Time, Version};
@@ -29,6 +29,8 @@ pub struct Put {
     is_hidden: bool,
     /// Set once the version is above all that a quorum had. A slightly newer one belongs to a concurrent put.
     is_above_quorum: bool,
+    /// Set once the replicas have had the time for a retry.
+    has_waited: bool,
     retry_at: Time,
     deadline: Time,
 }
@@ -64,6 +66,7 @@ impl Operation {
             horizon: Time::NEVER,
             is_hidden: false,
             is_above_quorum: false,
+            has_waited: false,
             retry_at: now.plus(RETRY_EVERY),
             deadline,
         })
@@ -115,7 +118,7 @@ impl Operation {
     }
 
     fn as_put(&mut self) -> &mut Put {
-        let Operation::Put(put) = self else { unreachable!("the driver treats a get as a put") };
+        let Operation::Put(put) = self else { unreachable!("the driver treats another operation as a put") };
         put
     }
 }
@@ -140,6 +143,17 @@ impl Put {
             && let Some(topology) = self.replan.topology.take()
         {
             return Step::Replan(topology);
+        }
+
+        // Without the replicas that know a higher ballot, the put needs all others. It does not wait long for them.
+        if (verdict == Verdict::Lost || self.has_waited && !won)
+            && self.state == PutState::Open
+            && !self.timed_out
+            && self.write.is_outvoted()
+            && let Request::Put { entry, .. } = &self.write.request
+        {
+            self.state = PutState::Closed;
+            return Step::Outvoted(Goal::Put(entry.clone()));
         }
 
         // A hidden put starts over only when a quorum has answered. Fewer replicas might all lack the highest version.
@@ -287,6 +301,7 @@ impl Put {
             PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
             PutState::Open if !self.timed_out && now >= self.retry_at => {
                 self.write.retry();
+                self.has_waited = true;
                 self.retry_at = now.plus(RETRY_EVERY);
             }
             _ => {}

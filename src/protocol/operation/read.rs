@@ -19,7 +19,7 @@ pub struct QuorumRead {
     /// The newest entry that has arrived with its value, and the replica that sent it.
     best: Option<(Entry, NodeId)>,
     /// The highest floor of a replica that has no entry. Versions at or below it count as deleted.
-    floor: Version,
+    pub floor: Version,
     /// Set once any replica has answered a request for the value.
     has_value_reply: bool,
     /// The request that the last [`Step::Send`] borrows.

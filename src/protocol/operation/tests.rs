@@ -46,16 +46,30 @@ fn behind(epoch: u64) -> Result<Reply, Refusal> {
 fn describe(step: &Step<'_>) -> String {
     match step {
         Step::Send { to, request: Request::Put { epoch, entry, origin, .. } } => {
-            let mark = if *origin == Origin::Unconfirmed { " unconfirmed" } else { "" };
-            format!("put{mark} v{} e{} to {}", entry.version.time.0, epoch.0, to.0)
+            let name = match origin {
+                Origin::Unconfirmed => "put unconfirmed",
+                Origin::Accept => "accept",
+                _ => "put",
+            };
+            format!("{name} v{} e{} to {}", entry.version.time.0, epoch.0, to.0)
         }
         Step::Send { to, request: Request::Get { epoch, .. } } => format!("get e{} to {}", epoch.0, to.0),
         Step::Send { to, request: Request::Version { epoch, .. } } => format!("version e{} to {}", epoch.0, to.0),
+        Step::Send { to, request: Request::Prepare { epoch, ballot, .. } } => {
+            format!("prepare v{} e{} to {}", ballot.time.0, epoch.0, to.0)
+        }
         Step::Send { request, .. } => panic!("an operation sends no {request:?}"),
         Step::SendTopology { to } => format!("topology to {}", to.0),
         Step::Replan(topology) => format!("replan e{}", topology.epoch().0),
         Step::Hint { target } => format!("hint for {}", target.0),
         Step::NewVersion { above } => format!("new version above v{}", above.time.0),
+        Step::Outvoted(_) => "OUTVOTED".to_owned(),
+        Step::NewBallot { above } => format!("new ballot above v{}", above.time.0),
+        Step::Propose(Entry { value, lineage, .. }) => {
+            let ids: Vec<String> = lineage.iter().flat_map(|it| it.ids()).map(|id| id.time.0.to_string()).collect();
+            let value = value.as_ref().map_or("no value".into(), |value| String::from_utf8_lossy(value));
+            format!("propose {value} with ids {}", ids.join(","))
+        }
         Step::Answer(outcome) => describe_outcome(outcome),
         Step::Wait => "wait".to_owned(),
         Step::Drained => "drained".to_owned(),
@@ -83,6 +97,8 @@ fn describe_outcome(outcome: &Outcome) -> String {
         }
         Outcome::Failed(missing) => format!("FAILED {}", describe_missing(missing)),
         Outcome::Indeterminate(missing) => format!("INDETERMINATE {}", describe_missing(missing)),
+        Outcome::Contended { may_have_written: true } => "CONTENDED, may have written".to_owned(),
+        Outcome::Contended { may_have_written: false } => "CONTENDED, nothing written".to_owned(),
     }
 }
 

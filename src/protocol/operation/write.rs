@@ -4,7 +4,7 @@
 //! `get.rs` decide when to answer the client.
 
 use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
-use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated, Sent};
+use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated, Outvoted, Sent};
 use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
@@ -23,9 +23,13 @@ pub struct QuorumWrite {
     pub newer: Option<Version>,
     /// The highest floor that has refused this version.
     pub floor: Option<Version>,
+    /// See [`Operation::heed_ballots`](super::Operation::heed_ballots).
+    pub heeds_ballots: bool,
+    /// Set if answers from an epoch before that of the plan may count.
+    has_older_answers: bool,
     hinted: NodeList,
     /// Set if the write may have been applied in a way that `progress` no longer shows: by a node that has left the
-    /// plan, or with an earlier version.
+    /// plan, with an earlier version, or without a vote.
     left_behind: bool,
 }
 
@@ -36,7 +40,17 @@ impl QuorumWrite {
         let version = entry.version;
         let progress = ProgressTracker::new(plan, absent, ());
         let request = Request::Put { epoch: plan.epoch, key, entry, origin };
-        QuorumWrite { request, version, progress, newer: None, floor: None, hinted: NodeList::NONE, left_behind: false }
+        QuorumWrite {
+            request,
+            version,
+            progress,
+            newer: None,
+            floor: None,
+            heeds_ballots: false,
+            has_older_answers: false,
+            hinted: NodeList::NONE,
+            left_behind: false,
+        }
     }
 
     pub fn key(&self) -> &Key {
@@ -70,7 +84,7 @@ impl QuorumWrite {
     /// replica once. Without `is_over`, returns only replicas that were not asked.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
         let needs_hint = |replica: &&ReplicaProgress| match replica.state {
-            Done | Floored | Failed(Refused) => false,
+            Done | Floored | Outvoted | Failed(Refused) => false,
             state => (is_over || state == Idle) && !self.hinted.contains(replica.node),
         };
         let target = self.progress.iter().find(needs_hint)?.node;
@@ -89,6 +103,7 @@ impl QuorumWrite {
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>, replan: &mut PendingReplan) {
         match answer {
+            Ok(Reply::Stored { ballot, .. }) if self.is_below(ballot) => self.on_outvoted(from),
             // A reply with an older version is about the version that this put had before a floor refused it.
             Ok(Reply::Stored { newer, .. }) if newer.is_none_or(|newer| newer >= self.version) => {
                 self.on_stored(from, newer)
@@ -97,6 +112,26 @@ impl QuorumWrite {
             Ok(_) => {}
             Err(refusal) => self.on_refusal(from, refusal, replan),
         }
+    }
+
+    /// Returns `true` if a reply with this ballot is no vote. Below a majority every reply is one.
+    #[inline]
+    pub fn is_below(&self, ballot: Version) -> bool {
+        ballot > self.version && self.heeds_ballots && self.progress.plan.is_majority()
+    }
+
+    /// Returns `true` if the answer of some replica was no vote.
+    pub fn is_outvoted(&self) -> bool {
+        self.progress.iter().any(|replica| replica.state == Outvoted)
+    }
+
+    fn on_outvoted(&mut self, from: NodeId) {
+        // A vote that the replica cast before it prepared that ballot stays one: the prepare has seen the entry.
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+        replica.state = Outvoted;
+        self.progress.tally.fail(from);
+        // The replica has merged the entry all the same.
+        self.left_behind = true;
     }
 
     #[inline]
@@ -154,6 +189,11 @@ impl QuorumWrite {
             *origin = Origin::Unconfirmed;
             may_keep_answers = false;
         }
+        // A vote from before the last epoch may be from before the copy, which brings a new owner the ballot. That was
+        // harmless while the old owners had to vote too.
+        if self.heeds_ballots && self.has_older_answers && self.new_owners(&plan).any(may_have_applied) {
+            may_keep_answers = false;
+        }
 
         let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
         for before in old.iter() {
@@ -168,6 +208,7 @@ impl QuorumWrite {
             replica.state = if answers_stay && is_done(before) { Done } else { Idle };
         }
 
+        self.has_older_answers = answers_stay;
         self.progress.recount(is_done);
         self.resend();
         answers_stay
@@ -179,9 +220,14 @@ impl QuorumWrite {
     /// the page or a later repair drops it. Only the acknowledgement of an old owner rules that out.
     fn rests_on_new_owner(&self, plan: &WritePlan) -> bool {
         let is_old = |replica: &ReplicaProgress| self.progress.plan.current.replicas.contains(replica.node);
-        let takes_over = |replica: &ReplicaProgress| !is_old(replica) && plan.current.replicas.contains(replica.node);
-        self.progress.iter().any(|replica| takes_over(replica) && may_have_applied(replica))
+        self.new_owners(plan).any(may_have_applied)
             && !self.progress.iter().any(|replica| is_old(replica) && is_done(replica))
+    }
+
+    /// Returns the replicas that take over in `plan`.
+    fn new_owners(&self, plan: &WritePlan) -> impl Iterator<Item = &ReplicaProgress> {
+        let new = plan.current.replicas.without(&self.progress.plan.current.replicas);
+        self.progress.iter().filter(move |replica| new.contains(replica.node))
     }
 
     /// Starts over under `plan` with the higher `version`. No answer stays, but clients may have seen the old version.

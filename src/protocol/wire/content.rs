@@ -84,6 +84,7 @@ fn is_valid_request(request: &Request) -> bool {
         Request::Put { .. }
         | Request::Get { .. }
         | Request::Version { .. }
+        | Request::Prepare { .. }
         | Request::Fence { .. }
         | Request::Entries { .. }
         | Request::Drop { .. }

@@ -92,8 +92,8 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565705010900000001010000ac02030202df3b645405f4ec13");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"cbf1b5c53d39a7bf");
+    insta::assert_snapshot!(shown.concat(), @"4b565706010900000001010000ac02030202852047a45a88954e");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"bdb6f2f7f39e0429");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn forged_lengths_are_handled_safely() {
         assert_eq!(flaw(&sealed(3, content)), Some(FrameError::Unsound));
     }
     // A list reserves room for as many elements as it claims, where so many bytes follow. This is the largest one.
-    assert!(size_of::<(Key, Entry)>() <= 80);
+    assert!(size_of::<(Key, Entry)>() <= 88);
 }
 
 #[test]

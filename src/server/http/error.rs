@@ -100,6 +100,7 @@ impl From<Error> for HttpError {
         let status = match error.code() {
             ErrorCode::InvalidKey | ErrorCode::InvalidName | ErrorCode::Usage => StatusCode::BAD_REQUEST,
             ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            ErrorCode::ConditionFailed => StatusCode::PRECONDITION_FAILED,
             ErrorCode::UnknownNode => StatusCode::NOT_FOUND,
             ErrorCode::NodeExists | ErrorCode::ChangeInProgress | ErrorCode::LastNode => StatusCode::CONFLICT,
             ErrorCode::NoNodes

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
-use axum::http::header::{HOST, IF_NONE_MATCH, ORIGIN};
+use axum::http::header::{HOST, IF_MATCH, IF_NONE_MATCH, ORIGIN};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 
@@ -14,7 +14,7 @@ use super::error::HttpError;
 use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
-use crate::types::{Key, LimitError, Time};
+use crate::types::{Condition, Key, LimitError, Time, Version};
 
 /// Rejects a request that a page of another origin makes.
 pub fn check_origin(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
@@ -127,6 +127,31 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
     let lists = headers.get_all(IF_NONE_MATCH).iter().filter_map(|list| list.to_str().ok());
     let mut tags = lists.flat_map(|list| list.split(',')).map(str::trim);
     tags.any(|tag| tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == etag)
+}
+
+/// Returns the condition of a write (RFC 9110, section 13.1).
+///
+/// # Errors
+/// The request has a condition that cannot be checked. Writing without it could destroy a value.
+pub fn condition(headers: &HeaderMap) -> Result<Option<Condition>, HttpError> {
+    let tags = |name| -> Vec<&[u8]> {
+        let lists = headers.get_all(name).into_iter();
+        lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii).collect()
+    };
+    Ok(Some(match (&tags(IF_MATCH)[..], &tags(IF_NONE_MATCH)[..]) {
+        ([], []) => return Ok(None),
+        ([], [b"*"]) => Condition::Absent,
+        ([b"*"], []) => Condition::Present,
+        ([[b'"', tag @ .., b'"']], []) => {
+            // A tag that this server has not given matches nothing.
+            let version = str::from_utf8(tag).ok().and_then(|tag| tag.parse().ok());
+            Condition::Version(version.unwrap_or(Version::MAX))
+        }
+        _ => {
+            let remedy = "send If-Match with * or one ETag in its double quotes, or else If-None-Match: *";
+            return Err(HttpError::bad_request("a write cannot have this condition", remedy));
+        }
+    }))
 }
 
 /// Reads a value of at most `max` bytes.

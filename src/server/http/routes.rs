@@ -15,7 +15,7 @@ use super::counters::HttpCounters;
 use super::error::{HttpError, error_fields};
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, WriteReport};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
@@ -92,19 +92,27 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     Ok((quorum, [(ETAG, etag)], Bytes::from_owner(value)).into_response())
 }
 
-async fn write<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout"])?;
     let key = request::key(&uri)?;
-    let value = request::value(body, app.limits.max_value, app.limits.body).await?;
+    let value = Value::from(request::value(body, app.limits.max_value, app.limits.body).await?);
 
-    let request = KeyRequest { key, action: KeyAction::Put(Value::from(value)), options: query.options };
+    let action = match request::condition(&headers)? {
+        Some(condition) => KeyAction::Change(KeyChange::Write { value: Some(value), condition }),
+        None => KeyAction::Put(value),
+    };
+    let request = KeyRequest { key, action, options: query.options };
     let written = app.service.request(request, query.timeout).await?.into_written();
     Ok(acknowledged(json!({}), &written))
 }
 
-async fn delete_key<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+async fn delete_key<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
-    let request = KeyRequest { key: request::key(&uri)?, action: KeyAction::Delete, options: query.options };
+    let action = match request::condition(&headers)? {
+        Some(condition) => KeyAction::Change(KeyChange::Write { value: None, condition }),
+        None => KeyAction::Delete,
+    };
+    let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
     let deleted = app.service.request(request, query.timeout).await?.into_written();
     Ok(acknowledged(json!({ "existed": deleted.existed }), &deleted))
 }

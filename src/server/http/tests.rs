@@ -115,6 +115,26 @@ fn matching_etag_returns_304() {
 }
 
 #[test]
+fn writes_obey_their_preconditions() {
+    let server = server();
+    let ask = |method, field: &str| server.connect().ask(method, "/kv/k", &format!("{field}\r\n"), "v");
+    assert_eq!(ask("PUT", "If-Match: *").status, 412);
+    let first = ask("PUT", "If-None-Match: *").field("etag").to_owned();
+    assert_eq!(ask("PUT", "If-None-Match: *").json()["code"], "KV-E139");
+    assert_eq!(ask("PUT", "If-Match: \"foreign\"").status, 412);
+
+    let unsupported = [format!("W/{first}"), format!("{first}, \"1.1.1\""), first.replace('"', ""), String::new()];
+    for tags in unsupported {
+        assert_eq!(ask("PUT", &format!("If-Match: {tags}")).status, 400, "{tags}");
+    }
+    assert_eq!(ask("PUT", &format!("If-None-Match: {first}")).status, 400);
+
+    let second = ask("PUT", &format!("If-Match: {first}")).field("etag").to_owned();
+    assert_eq!(ask("DELETE", &format!("If-Match: {first}")).status, 412);
+    assert_eq!(ask("DELETE", &format!("If-Match: {second}")).json()["existed"], true);
+}
+
+#[test]
 fn query_parameters_are_validated_and_forwarded() {
     let server = server();
     for (method, target, call) in [

@@ -100,7 +100,7 @@ fn unanswered(why: &str) -> Error {
 impl Service for NodeHandle {
     async fn request(&self, request: KeyRequest, timeout: Option<Time>) -> Result<OpReport, Error> {
         let is_read = matches!(request.action, KeyAction::Get);
-        let value_bytes = if let KeyAction::Put(value) = &request.action { value.len() } else { 0 };
+        let value_bytes = request.action.value().map_or(0, |value| value.len());
         let permit = self.budget.reserve(request.key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
 
         let (reply, outcome) = oneshot::channel();

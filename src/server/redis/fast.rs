@@ -28,7 +28,7 @@ use super::engine::{self, EngineStats, HttpCall, Job, JobKind, MAX_COUNTED, Redi
 use super::watched_keys::{KeyWatch, WatchedKeys};
 use super::{keyspace, prompt};
 use crate::api::Error;
-use crate::api::{KeyAction, KeyRequest, OpReport, WriteReport};
+use crate::api::{Backend, KeyAction, KeyRequest, OpReport, WriteReport};
 use crate::embedded::StoreBackend;
 use crate::embedded::{BatchWrite, KeyValueStore};
 use crate::server::redis::resp::Resp;
@@ -169,6 +169,11 @@ impl FastEngine {
                         }
                         KeyAction::Put(value) => Some(value),
                         KeyAction::Delete => None,
+                        action @ KeyAction::Change(_) => {
+                            // It reads and writes under a lock of its own, so it cannot be a part of the batch.
+                            _ = reply.send(self.backend.call(KeyRequest { key, action, options }));
+                            continue;
+                        }
                     };
                     writes.push(BatchWrite { key, value, expires: options.ttl.map(|ttl| now.plus(ttl)) });
                     write_replies.push(reply);

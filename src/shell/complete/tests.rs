@@ -41,7 +41,7 @@ fn roles_complete_after_at_sign() {
 
 #[test]
 fn flags_and_flag_values_complete() {
-    assert_eq!(offered("put a 1 --"), ["--ttl", "--consistency", "--via"]);
+    assert_eq!(offered("put a 1 --"), ["--ttl", "--consistency", "--via", "--if", "--if-absent", "--if-version"]);
     assert_eq!(offered("put a 1 --via n"), ["node1", "Node3"]);
     assert_eq!(offered("put --consistency quorum ap"), ["apple"], "a flag's value is no argument");
     assert_eq!(offered("removenode n --f"), ["--force"]);

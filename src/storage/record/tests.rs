@@ -49,6 +49,24 @@ fn record_encoding_is_pinned() {
 }
 
 #[test]
+fn records_of_updates_are_pinned() {
+    let key = Key::new("apple").unwrap();
+    let entry = Entry::new(None, version(), None);
+    let lineage = Some(Lineage::of(Version::ZERO).followed_by(version()));
+    let accepted = RecordBody::Version { key: key.clone(), entry: Entry { lineage, ..entry.clone() } };
+    let ballot = RecordBody::Version { key: key.ballot(), entry };
+    assert!(shown(&ballot).ends_with(" 01 0807060504030201090000000a0000000805006170706c65"));
+    let (newest, zero) = ("0807060504030201090000000a000000", "00".repeat(16));
+    assert!(shown(&accepted).ends_with(&format!(" 01 {newest}0402{newest}{zero}05006170706c65")));
+
+    for body in [ballot, accepted] {
+        let mut bytes = Vec::new();
+        encode(&mut bytes, 7, 101, 99, Epoch(5), &body);
+        assert_eq!(decode(&bytes, 7).unwrap().0.body, body);
+    }
+}
+
+#[test]
 fn header_encoding_and_hashes_are_pinned() {
     let header = SegmentHeader {
         uid: 0x1122_3344_5566_7788,
@@ -57,8 +75,8 @@ fn header_encoding_and_hashes_are_pinned() {
         previous_last: 100,
         merged_upto: None,
     };
-    insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67020000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f212b8de12093301");
-    insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6702000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000000c8a164b6c86d2fd");
+    insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f670300000000000000887766554433221165000000000000000500000000000000640000000000000000000000000000005e8fdb09a515b70f");
+    insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6703000000000000008877665544332211650000000000000005000000000000006400000000000000fa00000000000000666de0fbe4fd01a5");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
     // As version 1 wrote it.
     let first = "6b7673696d6c6f6701000000000000008877665544332211650000000000000005000000000000006400000000000000000000000000000047c8ea4a2e4158c4";

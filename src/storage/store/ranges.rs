@@ -13,9 +13,9 @@ impl Store {
         (page.into_iter().map(|(key, slot)| (key, slot.version)).collect(), more)
     }
 
-    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value.
+    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and lists no ballot.
     pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
-        let (page, more) = self.table.page(ranges, after, limit);
+        let (page, more) = self.table.page_where(ranges, after, limit, |key| !key.is_ballot());
         let listing = |(key, slot): (Key, Slot)| KeyListing {
             key,
             version: slot.version,
@@ -72,7 +72,7 @@ impl Store {
     /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
     pub fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
         for (shard, part) in self.table.lock_parts(range) {
-            for (key, slot) in shard.current_within(part) {
+            for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_ballot()) {
                 visit(key, slot.version, !slot.is_dead(now));
             }
         }
@@ -158,7 +158,7 @@ impl Store {
             self.log.close_segment();
         }
         for (key, version) in expired {
-            self.absorb(epoch, &key, &Entry::new(None, version, None))?;
+            self.remove_value(epoch, &key, version)?;
         }
         if is_much {
             self.log.close_segment();
@@ -184,10 +184,14 @@ impl Store {
 
     /// Replaces the value of `key` with a tombstone of its version, if that is still `version`.
     pub fn expire_value(&self, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
-        if self.table.lock(key.token()).current(key).is_none_or(|slot| slot.version != version) {
-            return Ok(None);
-        }
-        match self.absorb(self.epoch(), key, &Entry::new(None, version, None))? {
+        self.remove_value(self.epoch(), key, version)
+    }
+
+    fn remove_value(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
+        let slot = self.table.lock(key.token()).current(key);
+        let Some(slot) = slot.filter(|slot| slot.version == version) else { return Ok(None) };
+        let lineage = if slot.has_lineage { self.peek(key)?.and_then(|entry| entry.lineage) } else { None };
+        match self.absorb(epoch, key, &Entry { lineage, ..Entry::new(None, version, None) })? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),
         }
@@ -249,12 +253,15 @@ impl Store {
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<LogPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
+            let mut ballots = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {
                 for (key, slot) in shard.within(part) {
                     // Entries at or below this store's own promise stay. Otherwise a repeated call would drop the
                     // entries that the replica has sent since the first.
-                    if slot.version <= floor && shard.bound(key.token()) < slot.version {
+                    // An old ballot does no harm.
+                    if slot.version <= floor && shard.bound(key.token()) < slot.version && !key.is_ballot() {
                         refused.push(TokenRange::single(key.token()));
+                        ballots.extend(shard.current(&key.ballot()).map(|ballot| (key.ballot(), ballot.entry(None))));
                     }
                 }
             }
@@ -263,6 +270,11 @@ impl Store {
             refused.sort_unstable();
             refused.dedup();
             self.discard(epoch, &refused)?;
+            // The discard of a token has taken its ballot too, on which a prepare may rely.
+            ballots.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+            for (key, ballot) in ballots.iter().filter(|(_, ballot)| ballot.version > floor) {
+                self.absorb(epoch, key, ballot)?;
+            }
             self.promise(epoch, &[range], promised)?;
         }
         Ok(self.control().position)

@@ -161,5 +161,6 @@ impl Shard {
 pub fn digest_of(key: &Key, version: Version) -> u64 {
     let mut bytes = [0; 16];
     put_version(&mut bytes.as_mut_slice(), version);
-    xxh3_64_with_seed(&bytes, key.token().0)
+    // A key and its ballot share their token, and often their version.
+    xxh3_64_with_seed(&bytes, key.token().0 ^ u64::from(key.is_ballot()))
 }

@@ -198,17 +198,18 @@ const MIN_BUCKETS: usize = 4;
 #[derive(Clone, Copy, Debug)]
 struct PackedSlot {
     version: Version,
-    /// The top two bits of its length are the flags [`TOMBSTONE`] and [`EXPIRES`].
+    /// The top three bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`] and [`HAS_LINEAGE`].
     at: Location,
     cached: CacheIndex,
 }
 
 impl PackedSlot {
-    fn new(Slot { version, expires, tombstone, at, cached }: Slot) -> PackedSlot {
+    fn new(Slot { version, expires, tombstone, has_lineage, at, cached }: Slot) -> PackedSlot {
         debug_assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
         let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
         let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
-        let flags = tombstone_flag | expiry_flag;
+        let lineage_flag = if has_lineage { HAS_LINEAGE } else { 0 };
+        let flags = tombstone_flag | expiry_flag | lineage_flag;
         PackedSlot { version, at: Location { length: at.length | flags, ..at }, cached }
     }
 
@@ -217,13 +218,15 @@ impl PackedSlot {
         let PackedSlot { version, at, cached } = self;
         let tombstone = at.length & TOMBSTONE != 0;
         let expires = if at.length & EXPIRES != 0 { expiry() } else { None };
-        Slot { version, expires, tombstone, at: Location { length: at.length & LENGTH, ..at }, cached }
+        let has_lineage = at.length & HAS_LINEAGE != 0;
+        Slot { version, expires, tombstone, has_lineage, at: Location { length: at.length & LENGTH, ..at }, cached }
     }
 }
 
 const TOMBSTONE: u32 = 1 << 31;
 const EXPIRES: u32 = 1 << 30;
-const LENGTH: u32 = EXPIRES - 1;
+const HAS_LINEAGE: u32 = 1 << 29;
+const LENGTH: u32 = HAS_LINEAGE - 1;
 const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize);
 
 #[cfg(test)]

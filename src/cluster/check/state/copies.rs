@@ -199,7 +199,7 @@ impl CopyCensus<'_> {
     fn check_equal(&self, key: &Key) -> Option<String> {
         // Each replica purges a tombstone or an expired value in its own time, once a floor covers it.
         let newest = self.copies(key).map(|(_, version)| version).max()?;
-        let is_gone = self.acks.get(key).is_some_and(|it| it.may_be_deleted_since(newest, self.world.latest_clock()));
+        let is_gone = self.acks.may_be_deleted_since(key, newest, self.world.latest_clock());
         let has_purged = |node: &NodeId| {
             is_gone && self.world.sound_replica(*node).is_some_and(|it| it.knows_deleted(key, newest).is_some())
         };

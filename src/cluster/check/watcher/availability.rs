@@ -8,6 +8,7 @@
 //! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
 //! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
+//! An update is not judged once it has waited for another, or needed a second ballot: that uses up its time.
 
 use std::collections::BTreeMap;
 
@@ -51,6 +52,8 @@ impl Checkers {
                 self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults.are_off()));
                 return;
             }
+            Ok(Outcome::Contended { .. }) => return,
+            _ if watcher.is_contended(answer.operation) => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
@@ -169,7 +172,7 @@ impl Impairments {
     /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
     fn willing_since(&self, replica: NodeId, answer: &ClientAnswer) -> Time {
         // A delete reads first, which may use up its time.
-        let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
+        let reads = answer.is_update || answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
         recovered.max(self.ended(&[Impairment::RolledBack(replica), Impairment::Disk(replica)]))
     }

@@ -146,7 +146,7 @@ impl Checkers {
         }
         let Some(watcher) = &self.watcher else { return false };
 
-        let is_deleted = self.acks.get(key).is_some_and(|key| key.may_be_deleted_since(version, world.latest_clock()));
+        let is_deleted = self.acks.may_be_deleted_since(key, version, world.latest_clock());
         let cleared_there = world.topology_at(node).map(|topology| topology.record().cleared_before);
         let is_cleared = Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
         // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.

@@ -8,6 +8,9 @@
 //! | stored | each replica in it has confirmed this version; each other one was asked, or has a hint; `newer` was reported | KV-13 |
 //! | found | each replica in it has answered; a repaired one was stale, and has confirmed; `existed` agrees with the read | KV-13 |
 //! | failed or indeterminate | each reason is one that the replica gave; before the deadline, some replica has refused | KV-13 |
+//! | an accept | a majority of each replica set has voted for its ballot, and it follows their newest entry | KV-14 |
+//! | the success of an update | a majority of each replica set has voted for its accept | KV-14 |
+//! | stored or found, at a majority | a majority has replied with no ballot above the version | KV-14 |
 //! | too few replicas are alive | the coordinator's view says so | KV-6 |
 //! | any outcome, if all is well | it took at most [`MAX_LATENCY`], and asked no more replicas than it needs | AV-3 |
 
@@ -16,14 +19,14 @@ use std::collections::BTreeSet;
 use super::Watcher;
 use crate::api::latency::Latency;
 use crate::cluster::check::Checkers;
-use crate::cluster::check::rules::{Finding, needed, shown, shown_version};
+use crate::cluster::check::rules::{Finding, is_majority, needed, shortfall, shown, shown_version};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::node::{ClientAnswer, ClientOp};
 use crate::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
-use crate::protocol::message::{Refusal, Reply, Request};
+use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::operation::{FailureReason, MissingReplicas, NodeList, Outcome, Unavailable, WIDEN_AFTER};
-use crate::types::{Entry, Epoch, NodeId, Replicas, Time, Version};
+use crate::types::{Entry, Epoch, Level, NodeId, Replicas, Time, Version};
 
 /// The messages of one operation so far.
 #[derive(Debug, Default)]
@@ -36,6 +39,9 @@ pub(super) struct Exchange {
     began_well: bool,
     /// The coordinator's epoch at the start.
     epoch: Epoch,
+    /// The time of the last prepare that began an attempt of an update.
+    prepared: Option<Time>,
+    started: Time,
 }
 
 /// A task and its attempt. Answers count only for their own round.
@@ -46,6 +52,7 @@ enum Question {
     Value,
     Version,
     Put,
+    Prepare,
     Topology,
 }
 
@@ -58,7 +65,12 @@ impl Checkers {
         if let Some(watcher) = &mut self.watcher {
             watcher.exchanges.insert(
                 id,
-                Exchange { began_well: is_all_well(world, client), epoch: client.epoch, ..Exchange::default() },
+                Exchange {
+                    began_well: is_all_well(world, client),
+                    epoch: client.epoch,
+                    started: world.now,
+                    ..Exchange::default()
+                },
             );
         }
     }
@@ -85,6 +97,14 @@ impl Checkers {
         let Some(watcher) = &self.watcher else { return };
         let Some(exchange) = watcher.exchanges.get(&answer.operation) else { return };
 
+        if answer.is_update {
+            let subject = format!("ends an update of {}", shown(&client.request.key));
+            let wrong = watcher.wrong_update(exchange, answer);
+            let finding =
+                wrong.map(|(found, wanted)| Finding::new("KV-14", &[client.coordinator], subject, found, wanted));
+            return self.violations.report(world, finding);
+        }
+
         let wrong_field = || match &answer.outcome {
             Ok(Outcome::Stored { version, acks, newer }) => exchange.wrong_stored(answer, *version, acks, *newer),
             Ok(Outcome::Found { entry, acks, repaired }) => {
@@ -93,11 +113,13 @@ impl Checkers {
             Ok(Outcome::Failed(missing) | Outcome::Indeterminate(missing)) => {
                 exchange.wrong_missing(world, client, missing)
             }
+            Ok(Outcome::Contended { .. }) => mismatch("the outcome of an update", "that of a put or a get"),
             Err(_) => None,
         };
         let wrong =
             watcher.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
         let found = (wrong.map(|wrong| ("KV-13", wrong)))
+            .or_else(|| Some(("KV-14", exchange.wrong_votes(answer)?)))
             .or_else(|| Some(("KV-6", wrong_refusal(world, answer, client)?)))
             .or_else(|| Some(("AV-3", exchange.wrong_cost(world, answer, client)?)));
         if let Some((invariant, (found, expected))) = found {
@@ -122,9 +144,26 @@ impl Watcher {
             Request::Get { .. } => Question::Value,
             Request::Version { .. } => Question::Version,
             Request::Put { .. } => Question::Put,
+            Request::Prepare { .. } => Question::Prepare,
             _ => Question::Topology,
         };
+        let is_first =
+            !exchange.requests.iter().any(|(_, round, asked)| (*round, *asked) == ((task, attempt), question));
         exchange.requests.push((sent.to, (task, attempt), question));
+        match request {
+            Request::Prepare { .. } if is_first => exchange.prepared = Some(world.now),
+            Request::Put { epoch, key, entry, origin: Origin::Accept } if is_first => {
+                let sets = self.moves.write_sets(*epoch, key.token());
+                let (found, expected) = exchange.wrong_accept((task, attempt), entry, sets)?;
+                let subject = format!("sends an accept of {}", shown(key));
+                return Some(Finding::new("KV-14", &[sent.from], subject, found, expected));
+            }
+            _ => {}
+        }
+        // An update may wait for its turn, or after a defeat.
+        if exchange.prepared.is_some() {
+            return None;
+        }
 
         let subject = || format!("sends '{}' of {}", sent.name(), shown(&client.request.key));
         if world.now == client.started
@@ -149,11 +188,28 @@ impl Watcher {
         Some(Finding::new("AV-3", &[sent.from], subject(), found, expected))
     }
 
+    /// Returns true if an update did not begin at once, or has needed a second ballot.
+    pub(super) fn is_contended(&self, operation: OperationId) -> bool {
+        let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started);
+        self.exchanges.get(&operation).is_some_and(is_late)
+    }
+
+    fn wrong_update(&self, exchange: &Exchange, answer: &ClientAnswer) -> Option<Mismatch> {
+        answer.effect.as_ref()?;
+        let Some(entry) = &answer.written else { return mismatch("no accept", "one") };
+        let last = exchange.round();
+        let voters = exchange.answers.iter().filter(|(_, round, answer)| {
+            Some(*round) == last && matches!(answer, Ok(Reply::Stored { ballot, .. }) if *ballot <= entry.version)
+        });
+        let sets = self.moves.write_sets(answer.planned.epoch, answer.key.token());
+        too_few_votes(&voters.map(|(node, ..)| *node).collect(), sets)
+    }
+
     fn wrong_plan(&self, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
         let request = &client.request;
         let is_write = match request.op {
             ClientOp::Get => false,
-            ClientOp::Put { .. } => true,
+            ClientOp::Put { .. } | ClientOp::Change { .. } => true,
             // A delete may fail before it writes.
             ClientOp::Delete => answer.is_write || answer.written.is_some(),
         };
@@ -222,6 +278,52 @@ impl Exchange {
         })
     }
 
+    /// Describes an accept that the answers to its prepare do not allow. `sets` are the replica sets of its epoch.
+    fn wrong_accept(&self, round: Round, entry: &Entry, sets: impl Iterator<Item = Replicas>) -> Option<Mismatch> {
+        // A replica may answer a repeated prepare with a newer entry. Its first answer counts.
+        let mut heard = BTreeSet::new();
+        let is_final = |answer: &_| !matches!(answer, Ok(Reply::Fenced { .. }) | Err(Refusal::Behind { .. }));
+        let first = self.answers.iter().filter(|(node, of, it)| *of == round && is_final(it) && heard.insert(*node));
+        let votes = first.filter_map(|(node, _, answer)| match answer {
+            Ok(Reply::Value { entry: held, floor, ballot, .. }) if *ballot == entry.version => {
+                let (version, id) = held.as_ref().map_or((*floor, *floor), |held| (held.version, held.id()));
+                (version <= entry.version).then_some((*node, version, id))
+            }
+            _ => None,
+        });
+        let votes: Vec<(NodeId, Version, Version)> = votes.collect();
+        too_few_votes(&votes.iter().map(|(node, ..)| *node).collect(), sets).or_else(|| {
+            let (.., newest) = votes.iter().max_by_key(|(_, version, _)| *version)?;
+            let before = entry.lineage.as_ref()?.ids().iter().find(|id| **id != entry.version);
+            (before != Some(newest))
+                .then(|| (format!("a successor of {}", shown_version(before.copied())), format!("one of {newest}")))
+        })
+    }
+
+    /// Describes the success of a put or a get at a majority that rests on replies with a higher ballot.
+    fn wrong_votes(&self, answer: &ClientAnswer) -> Option<Mismatch> {
+        let replies = || self.answers.iter().filter_map(|(node, _, answer)| Some((*node, answer.as_ref().ok()?)));
+        let version = match answer.outcome.as_ref().ok().filter(|_| is_majority(answer.level))? {
+            Outcome::Stored { version, .. } => *version,
+            Outcome::Found { entry, .. } => {
+                // A ballot at or below a floor can no longer be accepted.
+                let floors = replies().filter_map(|(_, reply)| match reply {
+                    Reply::Value { floor, .. } | Reply::Version { floor, .. } => Some(*floor),
+                    _ => None,
+                });
+                floors.chain(entry.as_ref().map(|entry| entry.version)).max()?
+            }
+            _ => return None,
+        };
+        let voters = replies().filter(|(_, reply)| reply.ballot().is_some_and(|ballot| ballot <= version));
+        too_few_votes(&voters.map(|(node, _)| node).collect(), std::iter::once(answer.planned.replicas))
+    }
+
+    /// Returns true if a replica has named a ballot. Its answer may be no vote.
+    fn has_ballot(&self) -> bool {
+        self.answers.iter().any(|(.., answer)| answer.as_ref().is_ok_and(|reply| reply.ballot() > Some(Version::ZERO)))
+    }
+
     fn wrong_stored(
         &self,
         answer: &ClientAnswer,
@@ -257,7 +359,12 @@ impl Exchange {
         }
 
         // A version from an earlier round may still be the newest.
-        let reported = in_last_round().filter(|(node, _)| acks.contains(*node)).filter_map(|(_, newer)| newer).max();
+        let votes = self.answers.iter().filter(|(node, round, _)| acks.contains(*node) && Some(*round) == last);
+        let reported = votes.filter_map(|(.., answer)| match answer {
+            Ok(Reply::Stored { newer, ballot, .. }) if *ballot <= version => *newer,
+            _ => None,
+        });
+        let reported = reported.max();
         let is_known =
             newer.is_none_or(|newer| newer > version && self.confirmations(|_| true).any(|(_, it)| it == Some(newer)));
         (newer < reported || !is_known)
@@ -283,7 +390,10 @@ impl Exchange {
 
         // After a refusal, or if a replica has changed its answer, some answers no longer count.
         let is_steady = self.versions().all(|(node, it)| self.versions().all(|other| other.0 != node || other.1 == it));
-        let is_simple = is_steady && !self.has_refusal() && self.round().is_some_and(|(_, attempt)| attempt == 0);
+        let is_simple = is_steady
+            && !self.has_refusal()
+            && !self.has_ballot()
+            && self.round().is_some_and(|(_, attempt)| attempt == 0);
         if !is_simple || self.versions().any(|(node, it)| it > version && !acks.contains(node)) {
             return None;
         }
@@ -352,7 +462,8 @@ impl Exchange {
     }
 
     fn wrong_cost(&self, world: &World, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
-        if !self.is_well(world, client) {
+        // The read of a delete may have become an update.
+        if !self.is_well(world, client) || self.prepared.is_some() {
             return None;
         }
         let took = world.now.since(client.started);
@@ -377,10 +488,16 @@ impl Exchange {
             }
             ClientOp::Get if agree && count(Question::Put) > 0 => ("repairs", count(Question::Put), 0),
             ClientOp::Get if agree => ("requests for the value", count(Question::Value), 1),
-            ClientOp::Get | ClientOp::Delete => return None,
+            ClientOp::Get | ClientOp::Delete | ClientOp::Change { .. } => return None,
         };
         (found != expected).then(|| (format!("{found} {things}"), expected.to_string()))
     }
+}
+
+/// Describes the first replica set in which the `voters` are no majority.
+fn too_few_votes(voters: &NodeList, mut sets: impl Iterator<Item = Replicas>) -> Option<Mismatch> {
+    let (votes, needed) = sets.find_map(|set| shortfall(Level::Quorum, &set, |node| voters.contains(node)))?;
+    mismatch(format!("the votes of {votes} of the replicas"), needed)
 }
 
 /// Describes a request that goes against the coordinator's view of the `owners`.
@@ -413,7 +530,8 @@ fn reason_in(answer: &Result<Reply, Refusal>) -> Option<FailureReason> {
         Err(Refusal::ReadOnly) => Some(FailureReason::ReadOnly),
         Err(Refusal::Stopped) => Some(FailureReason::Stopped),
         Err(Refusal::Recovering) => Some(FailureReason::Recovering),
-        // A newer version from the future counts as a refusal.
+        // A newer version from the future counts as a refusal, and so does a ballot.
+        Ok(Reply::Stored { ballot, .. }) if *ballot > Version::ZERO => Some(FailureReason::Refused),
         Err(_) | Ok(Reply::Stored { newer: Some(_), .. }) => Some(FailureReason::Refused),
         Ok(_) => None,
     }

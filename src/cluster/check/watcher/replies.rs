@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | any reply | the request is for this run | KV-1 |
 //! | any reply but `Fenced` | the request has the replica's epoch | RING-6 |
-//! | a reply to `Get`, `Version`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
+//! | a reply to `Get`, `Version`, `Prepare`, `Page` of values, `Promise`, `RaiseFloor` | the replica is not recovering | KV-3 |
 //! | `Stored` | the replica has lost no synced records | KV-3 |
 //! | `Value` or `Version` that waits for no commit | it has the version in the table, and that is in the log | KV-3 |
 //! | `Fenced` | the epoch is on disk | KV-2 |
@@ -33,7 +33,7 @@ pub(super) struct Serving {
     is_for_other_run: bool,
     /// The key of a read.
     read: Option<Key>,
-    /// The key and the version of a put.
+    /// The key and the version of a put, or of a ballot.
     put: Option<(Key, Version)>,
     /// The invariant that any reply would violate, with the found and the expected value.
     objection: Option<(&'static str, String, String)>,
@@ -49,9 +49,11 @@ impl Serving {
         let is_for_other_run =
             matches!(envelope.request_id, RequestId::Change { receiver: Some(run), .. } if run != process.node.run());
         let needs_all_data = match request {
-            Request::Get { .. } | Request::Version { .. } | Request::Promise { .. } | Request::RaiseFloor { .. } => {
-                true
-            }
+            Request::Get { .. }
+            | Request::Version { .. }
+            | Request::Prepare { .. }
+            | Request::Promise { .. }
+            | Request::RaiseFloor { .. } => true,
             Request::Page { values, .. } => *values,
             Request::Put { .. } => world.has_lost_vote(node),
             _ => false,
@@ -70,7 +72,11 @@ impl Serving {
             Request::Get { key, .. } | Request::Version { key, .. } => Some(key.clone()),
             _ => None,
         };
-        let put = if let Request::Put { key, entry, .. } = request { Some((key.clone(), entry.version)) } else { None };
+        let put = match request {
+            Request::Put { key, entry, .. } => Some((key.clone(), entry.version)),
+            Request::Prepare { key, ballot, .. } => Some((key.ballot(), *ballot)),
+            _ => None,
+        };
         let request = (envelope.from, envelope.request_id);
         Some(Serving {
             node,

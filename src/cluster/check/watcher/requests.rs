@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | any | its epoch is committed; the topology of a `Fence` is the committed one | RING-7 |
 //! | any of a change | the sender has led the change's term, and knows no later one unless it announces a final ring | ELECT-2 |
-//! | `Put`, `Get`, `Version`, `Absorb`, `Confirm`, `Drop` | the receiver takes writes of each key at that epoch | RING-6 |
+//! | `Put`, `Get`, `Version`, `Prepare`, `Absorb`, `Confirm`, `Drop` | the receiver takes writes of each key at that epoch | RING-6 |
 //! | `Page` of values, `Floors`, `Digest`, `Promise`, `RaiseFloor` | the receiver owns both ends of each range | RING-6 |
 //! | `Entries`, `Confirm`, `Absorb`, `Drop` | it has at most a page of keys | AV-2 |
 //! | `Promise` | the receiver has reported a clock at or after the version | KV-7 |
@@ -122,9 +122,10 @@ impl Watcher {
                 .then(|| ("RING-6", found(), "only its own".to_owned()))
         };
         match request {
-            Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. } => {
-                self.not_owned(to, epoch, key)
-            }
+            Request::Put { key, .. }
+            | Request::Get { key, .. }
+            | Request::Version { key, .. }
+            | Request::Prepare { key, .. } => self.not_owned(to, epoch, key),
             Request::Absorb { entries, .. } => entries.iter().find_map(|(key, _)| self.not_owned(to, epoch, key)),
             Request::Confirm { versions: keys, .. } | Request::Drop { deleted: keys, .. } => {
                 keys.iter().find_map(|(key, _)| self.not_owned(to, epoch, key))
@@ -166,6 +167,7 @@ impl Watcher {
             Request::Put { .. }
             | Request::Get { .. }
             | Request::Version { .. }
+            | Request::Prepare { .. }
             | Request::Fence { .. }
             | Request::Page { .. }
             | Request::Entries { .. }

@@ -11,6 +11,7 @@ use super::state::RateLimit;
 use super::tape::Tape;
 use crate::api::recording::{KeySample, RecordedEvent, SampleChange, content_id};
 use crate::api::stats::OpStatus;
+use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
 use crate::node::ClientOp;
@@ -42,11 +43,14 @@ impl KeySampler {
     pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
         let key = &client.request.key;
         match (&client.request.op, status) {
-            (ClientOp::Put { value: Some(_), expires }, OpStatus::Ok | OpStatus::Indeterminate) => {
+            (op, OpStatus::Ok) if OperationKind::of(op) == OperationKind::Delete => self.remove(key),
+            (
+                op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
+                OpStatus::Ok | OpStatus::Indeterminate,
+            ) if OperationKind::of(op) == OperationKind::Put => {
                 let ttl = expires.map(|expires| expires.since(world.clients_now_at(client.coordinator)));
                 self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
             }
-            (ClientOp::Put { value: None, .. } | ClientOp::Delete, OpStatus::Ok) => self.remove(key),
             _ => {}
         }
     }

@@ -10,6 +10,7 @@ use goldenscript::Context;
 
 use super::*;
 use crate::protocol::testing::{Scripted, millis, scripts};
+use crate::types::{Condition, KeyChange};
 
 scripts!(
     Driver,
@@ -18,6 +19,7 @@ scripts!(
         get_below_floor,
         get_fetch_value,
         get_new_epoch,
+        get_outvoted,
         get_quorum,
         get_refused,
         get_timeout,
@@ -29,6 +31,7 @@ scripts!(
         put_hints,
         put_indeterminate,
         put_new_epoch,
+        put_outvoted,
         put_quorum,
         put_timeout,
         put_two_rings,
@@ -36,7 +39,10 @@ scripts!(
         read_repair_background,
         read_repair_late_replies,
         read_repair_two_rings,
-        replica_behind
+        replica_behind,
+        update_failed,
+        update_quorum,
+        update_retry
     ]
 );
 
@@ -72,14 +78,30 @@ enum Command {
         #[arg(key, optional)]
         background: bool,
     },
+    /// Starts an update: `update incr "2 of 1,2,3"`. The goal is `incr`, `get`, `put` (of v10), or `if_absent`.
+    Update { goal: String, current: ReplicaSet, next: Option<ReplicaSet> },
+    /// Gives an update a ballot, in the epoch of its plan or in `epoch`.
+    Ballot {
+        time: u64,
+        #[arg(key)]
+        epoch: Option<u64>,
+    },
+    /// Makes a put or a get heed ballots.
+    HeedBallots,
     /// Delivers the answer of a replica: `reply 2 version 10`. [`answer`] lists the kinds. `key` names another key than
-    /// that of the operation.
+    /// that of the operation. `ids` is the lineage of a value, and `text` its bytes.
     Reply {
         from: u32,
         kind: String,
         number: Option<u64>,
         #[arg(key, optional)]
         floor: u64,
+        #[arg(key)]
+        ballot: Option<u64>,
+        #[arg(key, optional)]
+        ids: Nodes,
+        #[arg(key)]
+        text: Option<String>,
         #[arg(key = "key")]
         other_key: Option<String>,
     },
@@ -109,7 +131,11 @@ enum Command {
 }
 
 #[derive(Default)]
-struct Driver(Option<Operation>);
+struct Driver {
+    operation: Option<Operation>,
+    /// The plan of an update.
+    plan: Option<WritePlan>,
+}
 
 impl Scripted for Driver {
     type Command = Command;
@@ -125,7 +151,7 @@ impl Scripted for Driver {
 
 impl Driver {
     fn operation(&mut self) -> &mut Operation {
-        self.0.as_mut().expect("a script starts with `put` or `get`")
+        self.operation.as_mut().expect("a script starts with `put`, `get` or `update`")
     }
 
     fn apply(&mut self, command: Command) {
@@ -133,19 +159,37 @@ impl Driver {
         match command {
             Command::Put { current, next, epoch, dead } => {
                 let plan = write_plan(epoch.unwrap_or(1), current.0, set(next));
-                self.0 = Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
+                self.operation = Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
             }
             Command::Get { current, next, epoch, dead, write, write_next, blocking, background } => {
                 let plan = read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
                 let repair = write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
-                self.0 = Some(Operation::get(plan, repair, key(), dead.list(), Time(0), DEADLINE));
+                self.operation = Some(Operation::get(plan, repair, key(), dead.list(), Time(0), DEADLINE));
                 if background {
                     self.operation().repair_in_background();
                 }
             }
-            Command::Reply { from, kind, number, floor, other_key } => {
+            Command::Update { goal, current, next } => {
+                let plan = *self.plan.insert(write_plan(1, current.0, set(next)));
+                self.operation = Some(Operation::update(plan, key(), goal_of(&goal), NodeList::NONE, DEADLINE));
+                self.operation().begin();
+            }
+            Command::Ballot { time, epoch } => {
+                let plan = self.plan.as_mut().expect("only an update has ballots");
+                plan.epoch = epoch.map_or(plan.epoch, Epoch);
+                let plan = *plan;
+                self.operation().prepare(plan, version(time));
+            }
+            Command::HeedBallots => self.operation().heed_ballots(),
+            Command::Reply { from, kind, number, floor, ballot, ids, text, other_key } => {
                 let key = other_key.map_or(key(), |other| Key::new(other.as_bytes()).unwrap());
-                self.operation().on_reply(NodeId(from), answer(&kind, number, version(floor), &key));
+                let ballot = ballot.map_or(Version::ZERO, version);
+                let mut answer = answer(&kind, number, [version(floor), ballot], &key);
+                if let Ok(Reply::Value { entry: Some(entry), .. }) = &mut answer {
+                    entry.lineage = Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))).try_into().ok();
+                    entry.value = text.map(|text| text.as_bytes().into()).or(entry.value.take());
+                }
+                self.operation().on_reply(NodeId(from), answer);
             }
             Command::Replan { current, next, epoch, write_next, version: above } => {
                 let plan = write_plan(epoch, current.0, set(write_next.or(next)));
@@ -171,10 +215,20 @@ impl Driver {
     /// Polls until the operation waits or is over. Joins equal requests to several replicas.
     fn poll(&mut self) -> String {
         let mut steps: Vec<String> = Vec::new();
+        let is_update = matches!(self.operation(), Operation::Update(_));
         for _ in 0..100 {
             let text = match self.operation().poll() {
                 Step::Wait => return steps.into_iter().chain([self.waiting()]).collect::<Vec<_>>().join("; "),
                 Step::Drained => return steps.into_iter().chain(["drained".to_owned()]).collect::<Vec<_>>().join("; "),
+                // It asks again until it gets one.
+                step @ Step::NewBallot { .. } => {
+                    return steps.into_iter().chain([describe(&step)]).collect::<Vec<_>>().join("; ");
+                }
+                Step::Replan(topology) if is_update => {
+                    self.operation().replan_update();
+                    describe(&Step::Replan(topology))
+                }
+                Step::Answer(outcome) => describe_outcome(&outcome) + &describe_effect(self.operation().effect()),
                 step => describe(&step),
             };
             match (steps.last_mut(), text.split_once(" to ")) {
@@ -192,19 +246,40 @@ impl Driver {
     }
 }
 
+fn goal_of(name: &str) -> Goal {
+    let change = match name {
+        "get" => return Goal::Get,
+        "put" => return Goal::Put(Entry::new(Some(b"mine"[..].into()), version(10), None)),
+        "incr" => KeyChange::Increment(1),
+        "if_absent" => KeyChange::Write { value: Some(b"mine"[..].into()), condition: Condition::Absent },
+        _ => panic!("no such goal: {name}"),
+    };
+    Goal::Change { change, expires: None }
+}
+
+fn describe_effect(effect: Option<&Effect>) -> String {
+    match effect {
+        Some(Effect::Written { id, value }) => {
+            format!(", wrote {} as v{}", String::from_utf8_lossy(value.as_deref().unwrap_or_default()), id.time.0)
+        }
+        Some(Effect::Unchanged(_)) => ", wrote nothing".to_owned(),
+        Some(Effect::Read) | None => String::new(),
+    }
+}
+
 /// Returns the answer for `reply NODE KIND [NUMBER]`.
-fn answer(kind: &str, number: Option<u64>, floor: Version, key: &Key) -> Result<Reply, Refusal> {
+fn answer(kind: &str, number: Option<u64>, [floor, ballot]: [Version; 2], key: &Key) -> Result<Reply, Refusal> {
     let (token, floor) = (key.token(), if floor.time == Time(0) { Version::ZERO } else { floor });
     match (kind, number) {
         // The number is a newer version that the replica has.
-        ("stored", newer) => Ok(Reply::Stored { token, newer: newer.map(version) }),
-        ("value", Some(time)) => Ok(Reply::Value { token, entry: Some(entry(time)), floor }),
+        ("stored", newer) => Ok(Reply::Stored { token, newer: newer.map(version), ballot }),
+        ("value", Some(time)) => Ok(Reply::Value { token, entry: Some(entry(time)), floor, ballot }),
         ("tombstone", Some(time)) => {
-            Ok(Reply::Value { token, entry: Some(Entry { value: None, ..entry(time) }), floor })
+            Ok(Reply::Value { token, entry: Some(Entry { value: None, ..entry(time) }), floor, ballot })
         }
-        ("no_value", None) => Ok(Reply::Value { token, entry: None, floor }),
-        ("version", Some(time)) => Ok(Reply::Version { token, version: Some(version(time)), floor }),
-        ("no_version", None) => Ok(Reply::Version { token, version: None, floor }),
+        ("no_value", None) => Ok(Reply::Value { token, entry: None, floor, ballot }),
+        ("version", Some(time)) => Ok(Reply::Version { token, version: Some(version(time)), floor, ballot }),
+        ("no_version", None) => Ok(Reply::Version { token, version: None, floor, ballot }),
         ("done", None) => Ok(Reply::Done),
         // The number is the replica's epoch.
         ("fenced", Some(epoch)) => fenced(epoch),

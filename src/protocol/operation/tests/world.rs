@@ -344,7 +344,7 @@ impl Operation {
     fn version_of_put(&self) -> Version {
         match self {
             Operation::Put(put) => put.write.version,
-            Operation::Get(_) => panic!("a get has no version"),
+            _ => panic!("only a put has one version"),
         }
     }
 }

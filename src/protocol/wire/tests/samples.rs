@@ -11,7 +11,9 @@ use crate::protocol::wire::{Envelope, PeerAddr, PeerList};
 use crate::protocol::witness::{LogClaim, LogMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
-use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, Version};
+use crate::types::{
+    Entry, Epoch, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, Version,
+};
 
 pub(super) const EPOCH: Epoch = Epoch(300);
 const VERSION: Version = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 200 };
@@ -98,6 +100,7 @@ fn requests() -> Vec<Request> {
     let (epoch, key, version) = (EPOCH, key(5), VERSION);
     let versions = vec![(key.clone(), version), (self::key(40), Version::ZERO)];
     let put = |form, origin| Request::Put { epoch, key: key.clone(), entry: entry(form), origin };
+    let updated = Entry { lineage: Some(Lineage::of(Version::ZERO).followed_by(version)), ..entry(1) };
     vec![
         put(0, Origin::Client),
         put(1, Origin::Hint),
@@ -119,17 +122,20 @@ fn requests() -> Vec<Request> {
         Request::Discard { epoch, ranges: ranges() },
         Request::Expire { epoch, by: version.time },
         Request::Floors { epoch, ranges: ranges() },
+        Request::Prepare { epoch, key: key.clone(), ballot: version },
+        Request::Put { epoch, key: key.clone(), entry: updated, origin: Origin::Accept },
+        Request::Entries { epoch, keys: vec![key.ballot(), key.clone()] },
     ]
 }
 
 fn replies() -> Vec<Reply> {
     let digest = RangeDigest { versions: 3, tombstones: 1, sum: u64::MAX, floors: u128::MAX };
     vec![
-        Reply::Stored { token: Token(u64::MAX), newer: None },
-        Reply::Stored { token: Token(u64::MAX), newer: Some(VERSION) },
-        Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Version::ZERO },
-        Reply::Value { token: Token(1), entry: None, floor: Version::MAX },
-        Reply::Version { token: Token(0), version: Some(VERSION), floor: VERSION },
+        Reply::Stored { token: Token(u64::MAX), newer: None, ballot: Version::ZERO },
+        Reply::Stored { token: Token(u64::MAX), newer: Some(VERSION), ballot: VERSION },
+        Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Version::ZERO, ballot: Version::ZERO },
+        Reply::Value { token: Token(1), entry: None, floor: Version::MAX, ballot: Version::ZERO },
+        Reply::Version { token: Token(0), version: Some(VERSION), floor: VERSION, ballot: Version::ZERO },
         Reply::Fenced {
             epoch: EPOCH,
             condition: DataHealth { has_foreign_data: true, recovering: false, lost_vote: true },

@@ -14,7 +14,7 @@ use super::super::*;
 use crate::api::recording::Recording;
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
 use crate::server::service::{AdminChange, KeyListing, PeerService, StatusView};
-use crate::types::{Epoch, Key, NodeId, Time, Value, Version};
+use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
 #[derive(Clone)]
@@ -91,6 +91,16 @@ impl Service for Fake {
                 let version = self.note(format!("put {:?} {asked}", options.ttl));
                 self.held.lock().unwrap().insert(key.clone(), (value, version));
                 (version, false)
+            }
+            KeyAction::Change(change) => {
+                let mut held = self.held.lock().unwrap();
+                let old = held.get(&key).map(|(value, version)| Entry::new(Some(value.clone()), *version, None));
+                let (value, _) =
+                    change.apply(old.as_ref(), Time(0), None).map_err(|why| Error::unchanged(&key, why))?;
+                let version = self.note(format!("change {asked}"));
+                let existed = held.remove(&key).is_some();
+                held.extend(value.map(|value| (key.clone(), (value, version))));
+                (version, existed)
             }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();

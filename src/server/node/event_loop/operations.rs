@@ -11,7 +11,7 @@ use crate::api::{ClusterSettings, Error, KeyAction, KeyRequest, OpReport, ReadRe
 use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
-use crate::types::{NodeId, Time};
+use crate::types::{Entry, NodeId, Time};
 
 /// A client's request, on its way to the event loop.
 pub struct QueuedRequest {
@@ -62,9 +62,12 @@ impl NodeLoop {
         let result = self.reply_to(answer);
         match result {
             Ok(_) => self.operations.ok += 1,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
-                self.operations.indeterminate += 1
-            }
+            Err(
+                Error::WriteTimeout { .. }
+                | Error::ReadTimeout { .. }
+                | Error::ReplicaDisks { .. }
+                | Error::Contended { may_have_written: true },
+            ) => self.operations.indeterminate += 1,
             Err(_) => self.operations.failed += 1,
         }
         // The client may have gone.
@@ -73,7 +76,7 @@ impl NodeLoop {
 
     fn reply_to(
         &mut self,
-        ClientAnswer { key, outcome, planned, existed, is_write, .. }: ClientAnswer,
+        ClientAnswer { key, outcome, planned, existed, is_write, effect, .. }: ClientAnswer,
     ) -> Result<OpReport, Error> {
         let now = self.now().wall;
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
@@ -82,19 +85,13 @@ impl NodeLoop {
         match outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let acks = names(acks.as_slice());
-                Ok(OpReport::Written(WriteReport {
-                    replicas,
-                    acks,
-                    needed,
-                    newer,
-                    existed,
-                    ..WriteReport::new(&key, version)
-                }))
+                let report = WriteReport { replicas, acks, needed, newer, existed, ..WriteReport::new(&key, version) };
+                report.with_effect(&key, effect).map(OpReport::Written)
             }
             Ok(Outcome::Found { entry, acks, repaired }) => Ok(OpReport::Read(ReadReport {
                 key: key.bytes().to_vec(),
                 value: entry.as_ref().and_then(|entry| entry.visible(now).cloned()),
-                version: entry.as_ref().map(|entry| entry.version),
+                version: entry.as_ref().map(Entry::id),
                 expires: entry.and_then(|entry| entry.expires),
                 replicas,
                 acks: names(acks.as_slice()),

@@ -171,7 +171,7 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
             let mode = if matches!(action, KeyAction::Get) { LockMode::Shared } else { LockMode::Exclusive };
             let _locked = context.lock(key_locks([(key.clone(), mode)])).await;
             // Deleting a key that is absent is no change. Any other delete changes the version.
-            if matches!(action, KeyAction::Put(_)) {
+            if matches!(action, KeyAction::Put(_) | KeyAction::Change(_)) {
                 context.reactor().watched_keys.note_writes([&key]);
             }
             let expires = options.ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
@@ -231,7 +231,7 @@ fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest
 /// Returns the keys of a statement, each with true if the statement puts it.
 fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
     let (keys, is_put): (Vec<&Vec<u8>>, bool) = match command {
-        Command::Put { key, .. } | Command::ExplainPut { key, .. } => (vec![key], true),
+        Command::Put { key, .. } | Command::Change { key, .. } | Command::ExplainPut { key, .. } => (vec![key], true),
         Command::PutMany { pairs, .. } => (pairs.iter().map(|(key, _)| key).collect(), true),
         Command::Get { key, .. }
         | Command::Exists { key, .. }

@@ -31,13 +31,16 @@ fn slot() -> impl Strategy<Value = Slot> {
     let expires = prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
     let at = (any::<u32>(), any::<u32>(), 0..=MAX_RECORD_BYTES as u32);
     let at = at.prop_map(|(segment, offset, length)| Location { segment, offset, length });
-    (version, expires, any::<bool>(), at, any::<u32>()).prop_map(|(version, expires, tombstone, at, cached)| Slot {
-        version,
-        expires: expires.map(Time),
-        tombstone,
-        at,
-        cached: CacheIndex(cached),
-    })
+    (version, expires, any::<[bool; 2]>(), at, any::<u32>()).prop_map(
+        |(version, expires, [tombstone, has_lineage], at, cached)| Slot {
+            version,
+            expires: expires.map(Time),
+            tombstone,
+            at,
+            has_lineage,
+            cached: CacheIndex(cached),
+        },
+    )
 }
 
 #[derive(Clone, Debug)]
@@ -105,7 +108,7 @@ fn prefetch_address_finds_most_keys() {
     let addresses = LineAddresses::new(3);
     let mut slots = Slots::new(addresses.clone(), 1);
     let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
-    let slot = Slot { version, expires: None, tombstone: false, at, cached: CacheIndex::NONE };
+    let slot = Slot { version, expires: None, tombstone: false, at, cached: CacheIndex::NONE, has_lineage: false };
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
@@ -124,7 +127,14 @@ fn buckets_shrink_after_removals() {
     let mut slots = Slots::default();
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };
-    let slot = Slot { version: Version::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: CacheIndex::NONE };
+    let slot = Slot {
+        version: Version::ZERO,
+        expires: Some(Time(1)),
+        tombstone: false,
+        at,
+        cached: CacheIndex::NONE,
+        has_lineage: false,
+    };
     for number in 0..3_000 {
         slots.insert(&key(number), slot);
     }

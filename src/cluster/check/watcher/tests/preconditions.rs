@@ -238,7 +238,8 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     let Scene { leader, epoch, owner, .. } = scene;
     let key = scene.key.clone();
     let get = Request::Version { epoch, key: key.clone() };
-    let version = |version| Ok(Reply::Version { token: key.token(), version, floor: Version::ZERO });
+    let version =
+        |version| Ok(Reply::Version { token: key.token(), version, floor: Version::ZERO, ballot: Version::ZERO });
     let held = scene.cluster.world.version_at(owner, &key);
 
     scene.answer(owner, Request::Restored { epoch: Epoch(1) }, Ok(Reply::Done));
@@ -315,7 +316,12 @@ fn put_reply_matches_the_store() {
     let held = scene.cluster.world.version_at(owner, &key).unwrap();
     let older = Version { time: Time(1), ..held };
     for (version, answer, invariant, words) in [
-        (older, Ok(Reply::Stored { token: key.token(), newer: None }), "KV-10", "found no version"),
+        (
+            older,
+            Ok(Reply::Stored { token: key.token(), newer: None, ballot: Version::ZERO }),
+            "KV-10",
+            "found no version",
+        ),
         (held, Err(Refusal::BelowFloor { floor: FUTURE }), "AV-1", "at or below a floor"),
         (held, Err(Refusal::ReadOnly), "AV-1", "found a sound log, expected a full disk"),
         (held, Err(Refusal::Stopped), "AV-1", "found a sound log, expected a stopped log"),

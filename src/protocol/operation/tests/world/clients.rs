@@ -64,6 +64,7 @@ impl World {
             let step = self.running[index].machine.poll();
             self.story.push(format!("#{index}: {}", describe(&step)));
             match step {
+                Step::Outvoted(_) | Step::NewBallot { .. } | Step::Propose(_) => panic!("this world has no ballots"),
                 Step::Send { to, request } => {
                     let body = Body::Request(request.clone());
                     self.send(index, to, body);
@@ -143,6 +144,7 @@ impl World {
             Outcome::Stored { version, acks, .. } => self.check_stored(index, *version, acks),
             Outcome::Found { entry, .. } => self.check_found(index, entry.as_ref()),
             Outcome::Failed(_) | Outcome::Indeterminate(_) => {}
+            Outcome::Contended { .. } => panic!("this world has no updates"),
         }
         match &outcome {
             Outcome::Stored { version, .. } => {
@@ -156,6 +158,7 @@ impl World {
                 }
                 self.count(if repaired.is_empty() { "found" } else { "repaired" });
             }
+            Outcome::Contended { .. } => {}
             Outcome::Failed(_) if running.is_put => {
                 let version = self.running[index].machine.version_of_put();
                 self.forbid(index, version);

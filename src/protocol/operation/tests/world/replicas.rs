@@ -77,11 +77,14 @@ impl World {
             Request::Put { entry, .. } => self.take(node, entry),
             _ if replica.mode == Mode::Recovering => Err(Refusal::Recovering),
             _ if replica.mode == Mode::Stopped => Err(Refusal::Stopped),
-            Request::Get { .. } => Ok(Reply::Value { token, entry: replica.entry.clone(), floor: replica.floor }),
+            Request::Get { .. } => {
+                Ok(Reply::Value { token, entry: replica.entry.clone(), floor: replica.floor, ballot: Version::ZERO })
+            }
             _ => Ok(Reply::Version {
                 token,
                 version: replica.entry.as_ref().map(|entry| entry.version),
                 floor: replica.floor,
+                ballot: Version::ZERO,
             }),
         }
     }
@@ -108,7 +111,11 @@ impl World {
             Mode::Stopped => Err(Refusal::Stopped),
             _ => {
                 let held = replica.entry.as_ref().map(|held| held.version);
-                Ok(Reply::Stored { token: key().token(), newer: held.filter(|held| *held > entry.version) })
+                Ok(Reply::Stored {
+                    token: key().token(),
+                    newer: held.filter(|held| *held > entry.version),
+                    ballot: Version::ZERO,
+                })
             }
         }
     }

@@ -1,0 +1,396 @@
+//! An update: reads a key and writes what follows from it, with no other write in between.
+//!
+//! It is Paxos on one key (Rystsov, "CASPaxos: Replicated State Machines without logs", 2018). Each attempt takes a new
+//! version as its *ballot*, and needs a majority twice:
+//!
+//! 1. **Prepare.** A replica stores the ballot, and returns its entry. The newest entry is the present state.
+//! 2. **Accept.** The result is put at the version of the ballot. This happens even if nothing changes: otherwise the
+//!    state that the answer rests on could still be replaced by an older write.
+//!
+//! Replicas merge by version as always, and name their ballot in every reply. One rule makes updates, puts and gets
+//! linearizable together: **a reply is a vote for a version only if its ballot is not above that version.** A put or a get
+//! that lacks votes for this reason is [outvoted](Step::Outvoted), and continues as an update.
+//!
+//! # Retries
+//! An accept that fails may still be adopted by another update, and must not take effect twice. So the next attempt looks
+//! for its earlier ballots in the entry's [`Lineage`]. If that is too short to tell, the outcome is indeterminate.
+//!
+//! # Caveats
+//! Two coordinators can outvote each other until their deadlines. They wait a random time between attempts, and a node
+//! runs the updates of one key in turn. A plain put has no lineage, so it can make a concurrent update indeterminate.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::FailureReason::{NoAnswer, ReadOnly, Recovering, Refused, Stopped, TimedOut};
+use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Outvoted};
+use super::progress::{PendingReplan, ProgressTracker};
+use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
+use crate::protocol::message::{Origin, Refusal, Reply, Request};
+use crate::protocol::quorum::Verdict;
+use crate::ring::topology::WritePlan;
+use crate::types::{Entry, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
+
+/// The purpose of an update.
+#[derive(Clone, Debug)]
+pub enum Goal {
+    /// A client's change. A value that it writes `expires` then.
+    Change { change: KeyChange, expires: Option<Time> },
+    /// A put that was outvoted. Replicas may have its entry already.
+    Put(Entry),
+    /// A get that was outvoted.
+    Get,
+}
+
+/// The result of an update that a majority has accepted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// It has written `value`. A read reports `id` as its version.
+    Written { id: Version, value: Option<Value> },
+    /// Its change has written nothing.
+    Unchanged(Unchanged),
+    /// It has only read.
+    Read,
+}
+
+/// The state of [`Operation::Update`].
+#[derive(Debug)]
+pub struct Update {
+    pub(super) key: Key,
+    goal: Goal,
+    /// The id and the value of each write that was sent, the oldest first.
+    sent: Vec<(Version, Option<Value>)>,
+    round: Round,
+    ballot: Version,
+    /// The highest version that was seen. The next ballot must be above it.
+    highest: Version,
+    /// The number of attempts that were outvoted.
+    defeats: u32,
+    progress: ProgressTracker,
+    /// The request of the present round.
+    request: Option<Request>,
+    replan: PendingReplan,
+    /// The time by the monotonic clock, and by the clock with which values expire.
+    now: Time,
+    expiry_clock: Time,
+    retry_at: Time,
+    deadline: Time,
+}
+
+#[derive(Debug)]
+enum Round {
+    /// It waits for [`Operation::begin`].
+    Queued,
+    /// It was outvoted, and waits until `retry_at`.
+    BackingOff,
+    /// The driver is to be asked for a ballot, or has been.
+    NeedsBallot,
+    /// `newest` is the newest entry among the votes, and `floor` the highest floor of a voter without an entry.
+    Prepare {
+        newest: Option<Entry>,
+        floor: Version,
+    },
+    /// `is_announced` is set once the driver knows the entry.
+    Accept {
+        effect: Effect,
+        is_announced: bool,
+    },
+    /// The client has its answer. Replies may still arrive.
+    Answered(Effect),
+    Closed,
+}
+
+impl Operation {
+    /// Creates an update, which waits for [`Operation::begin`]. Each set of `plan` must need a majority. Replicas that
+    /// are `absent` (believed dead) are asked only if the others are silent.
+    pub fn update(plan: WritePlan, key: Key, goal: Goal, absent: NodeList, deadline: Time) -> Operation {
+        let sent = if let Goal::Put(entry) = &goal { vec![(entry.version, entry.value.clone())] } else { Vec::new() };
+        Operation::Update(Box::new(Update {
+            key,
+            goal,
+            highest: sent.first().map_or(Version::ZERO, |(id, _)| *id),
+            sent,
+            round: Round::Queued,
+            ballot: Version::ZERO,
+            defeats: 0,
+            progress: ProgressTracker::new(plan, absent, ()),
+            request: None,
+            replan: PendingReplan::default(),
+            now: Time(0),
+            expiry_clock: Time(0),
+            retry_at: Time::NEVER,
+            deadline,
+        }))
+    }
+
+    /// Lets an update make its first attempt.
+    pub fn begin(&mut self) {
+        if let Operation::Update(update) = self
+            && matches!(update.round, Round::Queued)
+        {
+            update.round = Round::NeedsBallot;
+        }
+    }
+
+    /// Tells an update the monotonic time, and the time by which values expire. Call it before each poll.
+    #[inline]
+    pub fn set_clocks(&mut self, monotonic: Time, expiry_clock: Time) {
+        if let Operation::Update(update) = self {
+            update.now = monotonic;
+            update.expiry_clock = expiry_clock;
+        }
+    }
+
+    /// Begins an attempt with the ballot that [`Step::NewBallot`] has asked for, under the driver's present `plan`.
+    ///
+    /// The driver must drop the answers to earlier sends from now on.
+    pub fn prepare(&mut self, plan: WritePlan, ballot: Version) {
+        let Operation::Update(update) = self else { unreachable!("only an update asks for a ballot") };
+        update.ballot = ballot;
+        update.highest = update.highest.max(ballot);
+        update.replan.adopt(plan.epoch);
+        update.round = Round::Prepare { newest: None, floor: Version::ZERO };
+        update.send(plan, Request::Prepare { epoch: plan.epoch, key: update.key.clone(), ballot });
+    }
+
+    /// Makes an update start over, because the epoch has changed. No vote counts in another epoch.
+    pub fn replan_update(&mut self) {
+        if let Operation::Update(update) = self
+            && matches!(update.round, Round::Prepare { .. } | Round::Accept { .. })
+        {
+            update.round = Round::NeedsBallot;
+        }
+    }
+
+    /// Returns the effect of an update that has answered with [`Outcome::Stored`].
+    pub fn effect(&self) -> Option<&Effect> {
+        let Operation::Update(update) = self else { return None };
+        if let Round::Answered(effect) = &update.round { Some(effect) } else { None }
+    }
+}
+
+impl Update {
+    pub(super) fn poll(&mut self) -> Step<'_> {
+        let is_late = self.now >= self.deadline;
+        let verdict = self.progress.tally.verdict();
+        match &self.round {
+            Round::Closed => return Step::Drained,
+            Round::Answered(_) if is_late || self.progress.is_quiet() => return Step::Drained,
+            Round::Answered(_) => return self.next_send(),
+            Round::Accept { effect, .. } if verdict == Verdict::Won => {
+                self.round = Round::Answered(effect.clone());
+                return Step::Answer(Outcome::Stored { version: self.ballot, acks: self.progress.acks, newer: None });
+            }
+            _ if is_late => return self.give_up(),
+            _ => {}
+        }
+        if let Some(topology) = self.replan.topology.take() {
+            return Step::Replan(topology);
+        }
+
+        match (&self.round, verdict) {
+            (Round::Prepare { newest, floor }, Verdict::Won) => {
+                let newest = newest.clone().filter(|entry| entry.version > *floor);
+                let Some((entry, effect)) = self.decide(newest, *floor) else {
+                    self.round = Round::Closed;
+                    return Step::Answer(Outcome::Contended { may_have_written: true });
+                };
+                let plan = self.progress.plan;
+                let key = self.key.clone();
+                self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
+                self.round = Round::Accept { effect, is_announced: false };
+            }
+            (Round::Prepare { .. } | Round::Accept { .. }, Verdict::Lost) => {
+                // A higher ballot helps only if the replicas that have not refused for good are a majority.
+                if self.progress.tally_of(NodeList::NONE).verdict() == Verdict::Lost {
+                    return self.give_up();
+                }
+                self.back_off();
+            }
+            _ => {}
+        }
+
+        match &mut self.round {
+            Round::NeedsBallot => Step::NewBallot { above: self.highest },
+            Round::Accept { is_announced: is_announced @ false, .. } => {
+                *is_announced = true;
+                let Some(Request::Put { entry, .. }) = &self.request else { unreachable!("an accept is a put") };
+                Step::Propose(entry.clone())
+            }
+            Round::Prepare { .. } | Round::Accept { .. } => self.next_send(),
+            _ => Step::Wait,
+        }
+    }
+
+    fn next_send(&mut self) -> Step<'_> {
+        match (self.progress.next_send(true), &self.request) {
+            (Some(replica), Some(request)) => replica.step(request),
+            _ => Step::Wait,
+        }
+    }
+
+    /// Begins a round: schedules `request` for the replicas that are not believed dead.
+    fn send(&mut self, plan: WritePlan, request: Request) {
+        // A replica that has just answered is alive, whatever the driver believed.
+        let absent = self.progress.absent.as_slice().iter().filter(|node| !self.progress.acks.contains(**node));
+        let absent: NodeList = absent.copied().collect();
+        self.progress = ProgressTracker::new(plan, absent, ());
+        self.progress.set_state(Due, |replica| !absent.contains(replica.node));
+        self.request = Some(request);
+        self.retry_at = self.now.plus(RETRY_EVERY);
+    }
+
+    /// Returns the entry that follows `newest`, and the effect for the client. Returns `None` if it is unknown whether a
+    /// write that was sent before has taken effect.
+    fn decide(&mut self, newest: Option<Entry>, floor: Version) -> Option<(Entry, Effect)> {
+        let is_plain = newest.as_ref().is_some_and(|entry| entry.lineage.is_none());
+        let mut old = newest.unwrap_or(Entry::new(None, floor, None));
+        let lineage = old.lineage.clone().unwrap_or_else(|| Lineage::of(old.version));
+        // A coordinator with a slower clock must not see a value that this update has found expired.
+        if old.visible(self.expiry_clock).is_none() {
+            old = old.without_value();
+        }
+        let kept = Entry { version: self.ballot, lineage: Some(lineage.clone()), ..old.clone() };
+
+        let written = |(id, value): &(Version, Option<Value>)| Effect::Written { id: *id, value: value.clone() };
+        if let Some(own) = self.sent.iter().find(|(id, _)| lineage.ids().contains(id)) {
+            return Some((kept, written(own)));
+        }
+        if let Some(first) = self.sent.first().filter(|(id, _)| !lineage.reaches(*id)) {
+            // A put needs no old value, so it may count as overwritten by a newer put, which needed none either.
+            return (is_plain && matches!(self.goal, Goal::Put(_))).then(|| (kept, written(first)));
+        }
+
+        let next = match &self.goal {
+            Goal::Change { change, expires } => change.apply(Some(&old), self.expiry_clock, *expires),
+            Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
+            Goal::Get => return Some((kept, Effect::Read)),
+        };
+        Some(match next {
+            Ok((value, expires)) => {
+                let id = self.ballot;
+                self.sent.push((id, value.clone()));
+                let entry =
+                    Entry { value: value.clone(), version: id, expires, lineage: Some(lineage.followed_by(id)) };
+                (entry, Effect::Written { id, value })
+            }
+            Err(reason) => (kept, Effect::Unchanged(reason)),
+        })
+    }
+
+    /// Ends an attempt that was outvoted. The first may only have had too low a ballot, so the second follows at once.
+    fn back_off(&mut self) {
+        self.round = if self.defeats == 0 { Round::NeedsBallot } else { Round::BackingOff };
+        self.defeats += 1;
+        // No two coordinators have the same ballot, so its hash is as good as a random number.
+        let Version { time, coordinator, .. } = self.ballot;
+        let random = xxh3_64_with_seed(&time.0.to_le_bytes(), coordinator.0.into());
+        self.retry_at = self.now.plus(Time(1 + random % (FIRST_BACKOFF.0 << self.defeats.min(MAX_DOUBLINGS))));
+    }
+
+    fn give_up(&mut self) -> Step<'static> {
+        let may_have_written = !self.sent.is_empty();
+        let is_asking = matches!(self.round, Round::Prepare { .. } | Round::Accept { .. });
+        let is_refused = self.progress.tally_of(NodeList::NONE).verdict() == Verdict::Lost;
+        let is_waiting_for_others = matches!(self.round, Round::Queued | Round::BackingOff) || self.is_outvoted();
+        self.round = Round::Closed;
+        if is_waiting_for_others && !is_refused || !is_asking && self.request.is_none() {
+            return Step::Answer(Outcome::Contended { may_have_written });
+        }
+
+        let mut missing = self.progress.missing(|replica| replica.state != Done);
+        if may_have_written || matches!(self.goal, Goal::Get) && !is_refused {
+            return Step::Answer(Outcome::Indeterminate(missing));
+        }
+        for (_, reason) in missing.missing.iter_mut().filter(|(_, reason)| *reason == NoAnswer && !is_refused) {
+            *reason = TimedOut;
+        }
+        Step::Answer(Outcome::Failed(missing))
+    }
+
+    fn is_outvoted(&self) -> bool {
+        self.progress.iter().any(|replica| replica.state == Outvoted)
+    }
+
+    pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
+        let planned = self.progress.plan.epoch;
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else { return };
+
+        // Each arm gives the version that the ballot must reach for the answer to be a vote.
+        let rival = match (answer, &mut self.round) {
+            // The driver's numbers for attempts wrap around. A reply to this attempt knows its ballot.
+            (Ok(Reply::Value { ballot, .. }), _) if ballot < self.ballot => return,
+            (Ok(Reply::Stored { ballot, newer, .. }), _) if Some(ballot).max(newer) < Some(self.ballot) => return,
+            (Ok(Reply::Value { entry, floor: own_floor, ballot, .. }), Round::Prepare { newest, floor }) => {
+                let rival = ballot.max(entry.as_ref().map_or(own_floor, |entry| entry.version));
+                if rival <= self.ballot {
+                    *floor = own_floor.max(*floor);
+                    if let Some(entry) = entry.filter(|it| newest.as_ref().is_none_or(|newest| it.supersedes(newest))) {
+                        *newest = Some(entry);
+                    }
+                }
+                rival
+            }
+            (Ok(Reply::Stored { ballot, .. }), Round::Accept { .. } | Round::Answered(_)) => ballot,
+            (Ok(Reply::Fenced { epoch, .. }), _) => return self.progress.on_fenced(from, epoch),
+            (Ok(_), _) => return,
+            (Err(Refusal::BelowFloor { floor }), _) => {
+                replica.state = Outvoted;
+                self.highest = self.highest.max(floor);
+                return self.progress.tally.fail(from);
+            }
+            (Err(Refusal::Behind { epoch }), _) if epoch < planned => return replica.on_behind(),
+            (Err(Refusal::Stale { topology }), _) if topology.epoch() > planned => {
+                replica.state = Outdated;
+                return self.replan.learn(topology);
+            }
+            (Err(refusal), _) => {
+                replica.state = Failed(match refusal {
+                    Refusal::Recovering => Recovering,
+                    Refusal::ReadOnly => ReadOnly,
+                    Refusal::Stopped => Stopped,
+                    _ => Refused,
+                });
+                return self.progress.tally.fail(from);
+            }
+        };
+
+        if rival <= self.ballot {
+            replica.state = Done;
+            self.progress.acks.push(from);
+            self.progress.tally.ack(from);
+        } else {
+            replica.state = Outvoted;
+            self.highest = self.highest.max(rival);
+            self.progress.tally.fail(from);
+        }
+    }
+
+    pub(super) fn wake_at(&self) -> Time {
+        if matches!(self.round, Round::Answered(_)) { self.deadline } else { self.retry_at.min(self.deadline) }
+    }
+
+    pub(super) fn on_time(&mut self, now: Time) {
+        self.now = now;
+        // The driver may end an update early, by saying that its deadline has come.
+        if now >= self.deadline {
+            self.deadline = Time(0);
+        }
+        match self.round {
+            _ if now < self.retry_at || now >= self.deadline => {}
+            Round::BackingOff => self.round = Round::NeedsBallot,
+            // The silent replicas would be needed all, and a higher ballot needs fewer.
+            Round::Prepare { .. } | Round::Accept { .. } if self.is_outvoted() => self.back_off(),
+            Round::Prepare { .. } | Round::Accept { .. } => {
+                self.progress.retry();
+                self.progress.set_state(Due, |replica| replica.state == Idle);
+                self.retry_at = now.plus(RETRY_EVERY);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The wait after a defeat is random. Its limit starts here, near the time of an update, and doubles with each defeat.
+const FIRST_BACKOFF: Time = Time(2_000);
+/// The limit stops at 64 ms, so that an update has about thirty attempts in a second.
+const MAX_DOUBLINGS: u32 = 5;
