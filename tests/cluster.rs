@@ -26,6 +26,7 @@ mod repairs;
 mod ring_change;
 mod time_bounds;
 mod traps;
+mod updates;
 mod views;
 mod workload;
 

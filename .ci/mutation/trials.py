@@ -9,7 +9,7 @@ from pathlib import Path
 
 from build import COPY, FOLDER
 
-PROFILES = ["default", "network", "disk", "membership", "skew", "beyond-budget"]
+PROFILES = ["default", "network", "disk", "membership", "skew", "beyond-budget", "updates"]
 # The modules that build.py adds to the copy.
 MODULE_OF_TESTS = {"ring_change": "protocol", "library": "embedded"}
 SEEDS_PER_PROFILE = 50

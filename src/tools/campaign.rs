@@ -24,6 +24,7 @@ mod draw;
 mod gate;
 mod report;
 mod runner;
+mod updates;
 mod variations;
 
 use std::io::{self, Write};

@@ -110,6 +110,18 @@ bugs! {
     L40 "AV-2" "a repair fetches all missing values in one message, however large they are"
     L41 "AV-1" "replicas refuse versions from the future, and a clock that has been there stays there"
     L42 "KV-10" "a write is acknowledged although a version from the future hides it"
+    L50 "KV-14" "a put or a write-back ignores the ballot"
+    L51 "KV-14" "a get ignores the ballot"
+    L52 "KV-14" "an accept ignores the ballot"
+    L53 "KV-14" "a prepare counts a replica whose entry is above its ballot"
+    L54 "KV-14" "a condition that fails skips the accept"
+    L55 "KV-14" "a retry does not look for its own write"
+    L56 "KV-14" "a retry that cannot tell guesses that its write has had no effect"
+    L57 "KV-14" "an accept that changes nothing adds an id"
+    L58 "KV-14" "an accept passes the promise of a floor"
+    L59 "KV-14" "a superseded put is a vote once the ballot is collected"
+    L60 "KV-14" "a prepare is answered before its ballot is synced"
+    L61 "KV-14" "a superseded accept is a vote once the ballot is collected"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -142,6 +142,12 @@ fn search(bug: Bug) -> Search {
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_peers"),
         Bug::L31 => runs(Profile::Disk, 300, 400),
         Bug::L32 => Search::Test("node::tests::recovery::lost_acknowledgement_does_not_count_after_restore"),
+        Bug::L50 | Bug::L51 | Bug::L52 | Bug::L53 | Bug::L54 | Bug::L55 | Bug::L56 | Bug::L57 => {
+            runs(Profile::Updates, 300, 400)
+        }
+        Bug::L58 | Bug::L59 => Search::Test("node::tests::updates::floor_takes_over_from_a_ballot"),
+        Bug::L60 => Search::Test("node::tests::updates::ballot_survives_a_power_loss"),
+        Bug::L61 => Search::Test("node::tests::updates::late_accept_gets_no_vote_below_floor"),
         Bug::L23 => runs(Profile::Membership, 300, 200),
     }
 }

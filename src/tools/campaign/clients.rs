@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{PlanOp, PlanRequest, value_of};
+use super::updates::HotClients;
 use crate::api::{Error, OpReport, ReadReport, RequestOptions, WriteReport};
 use crate::cluster::check::rules::violation;
 use crate::cluster::{Cluster, OperationId};
@@ -21,6 +22,8 @@ pub(super) struct PlanClients {
     writes: Vec<HistoryEntry<String>>,
     /// The reads of those keys, by the start of their period.
     reads: BTreeMap<Time, Vec<HistoryEntry<String>>>,
+    /// The requests for hot keys, which have checks of their own.
+    hot: HotClients,
     /// Every key of a request.
     pub keys: BTreeSet<String>,
     /// The sum of the latencies of the operations that succeeded.
@@ -42,6 +45,11 @@ impl PlanClients {
             PlanOp::Put(number, _) => cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options),
             PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
             PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
+            PlanOp::Hot(kind, number) => {
+                let key = self.hot.key(cluster, &request.key);
+                self.keys.insert(key.clone());
+                self.hot.start(cluster, key, (kind, number), &options)
+            }
         };
         match started {
             Ok(id) => {
@@ -57,6 +65,7 @@ impl PlanClients {
         let period = cluster.linearizable_since();
         for (id, answer) in cluster.take_answers(|_| true) {
             let Some((request, start)) = self.open.remove(&id) else { continue };
+            self.hot.end(cluster, id, &answer);
             match &answer {
                 Ok(OpReport::Read(read)) if ignores_expiry(cluster, read, start) => {
                     let (found, expected) = match read.value {
@@ -98,7 +107,7 @@ impl PlanClients {
             .then(|| violation("KV-11", format!("a client of {}", oldest.key), "no answer", "one by its deadline"))
     }
 
-    /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
+    /// KV-5 and KV-14: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
     pub fn check_history(&self) -> Option<(Time, String)> {
         let mut writes = self.writes.clone();
         // A write without an answer may have been read.
@@ -110,7 +119,9 @@ impl PlanClients {
                 writes.push(HistoryEntry { key: request.key.clone(), start: start.0, finish: None, action });
             }
         }
-        self.reads.iter().find_map(|(start, reads)| first_anomaly(&history_since(*start, &writes, reads)))
+        let anomaly =
+            self.reads.iter().find_map(|(start, reads)| first_anomaly(&history_since(*start, &writes, reads)));
+        anomaly.or_else(|| self.hot.check())
     }
 }
 

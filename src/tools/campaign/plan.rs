@@ -10,7 +10,7 @@ use std::fmt;
 
 use crate::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
 use crate::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
-use crate::types::{Level, Time};
+use crate::types::{Level, Time, named_enum};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ pub struct PlanRequest {
 impl PlanRequest {
     /// Returns true if its key is checked for linearizability: it is used at quorum, without deletes and expiry.
     pub(super) fn is_in_history(&self) -> bool {
-        self.level == Level::Quorum && !self.key.starts_with('d')
+        self.level == Level::Quorum && !self.key.starts_with('d') && !matches!(self.op, PlanOp::Hot(..))
     }
 }
 
@@ -98,6 +98,31 @@ pub enum PlanOp {
     Get,
     /// Deletes the key.
     Delete,
+    /// A request for a hot key. If it writes a value, that is the one of this number.
+    Hot(HotOp, u64),
+}
+
+named_enum! {
+    /// The kind of a request for a hot key. Its name is the form of its command.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum HotOp {
+        /// A plain get.
+        Get = "get KEY",
+        /// A plain put.
+        Put = "put KEY NEW",
+        /// A plain delete.
+        Delete = "del KEY",
+        /// A put if the key has the value that was seen last.
+        IfValue = "put KEY NEW --if (last seen)",
+        /// A put if the key has the version that was seen last.
+        IfVersion = "put KEY NEW --if-version (last seen)",
+        /// A put if the key has no value.
+        IfAbsent = "put KEY NEW --if-absent",
+        /// A delete if the key has the value that was seen last.
+        DeleteIfValue = "del KEY --if (last seen)",
+        /// An increment by one.
+        Increment = "incr KEY",
+    }
 }
 
 /// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
@@ -279,6 +304,9 @@ impl fmt::Display for PlanStep {
                     }
                     PlanOp::Get => write!(f, "get {key}"),
                     PlanOp::Delete => write!(f, "del {key}"),
+                    PlanOp::Hot(kind, number) => {
+                        f.write_str(&kind.name().replace("KEY", key).replace("NEW", &value_of(number)))
+                    }
                 }?;
                 write!(f, " --consistency {}", level.name())?;
                 if let Some(node) = via {

@@ -20,6 +20,8 @@ named_enum! {
         Skew = "skew",
         /// More power losses at once than there are replicas: data may be lost, but never silently
         BeyondBudget = "beyond-budget",
+        /// The default faults, while clients mix conditional writes, increments and plain requests on a few keys
+        Updates = "updates",
     }
 }
 
@@ -62,7 +64,7 @@ impl Profile {
     /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are always among them.
     pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
         let kinds: &[_] = match self {
-            Profile::Default => &DEFAULT,
+            Profile::Default | Profile::Updates => &DEFAULT,
             Profile::Network => &NETWORK,
             Profile::Disk => &DISK,
             Profile::Membership => &MEMBERSHIP,

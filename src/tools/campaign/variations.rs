@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::Profile;
+use super::updates;
 use crate::api::{Fault, HealScope};
 use crate::cluster::{Trap, TrapEffect};
 use crate::types::Time;
@@ -31,7 +32,11 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         plan.config.hints.max_bytes = 2 * tiny(rng) * ENTRY_BYTES;
     }
 
-    if matches!(profile, Profile::Default | Profile::Membership) {
+    if profile == Profile::Updates {
+        updates::add_to(plan, rng);
+    }
+
+    if matches!(profile, Profile::Default | Profile::Membership | Profile::Updates) {
         if rng.below(2) == 0 {
             remove_pair(plan, rng);
         }
@@ -50,7 +55,8 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
     let has_fixed_ring = plan.config.nodes > 1 && !plan.steps.iter().any(is_ring_change);
     let suits_hints = has_fixed_ring && matches!(profile, Profile::Default | Profile::Network);
     match rng.below(8) {
-        0 => rely_on(plan, Mechanism::ReadRepair),
+        // Only repair brings a ballot to a replica that has missed it.
+        0 if profile != Profile::Updates => rely_on(plan, Mechanism::ReadRepair),
         1 => rely_on(plan, Mechanism::Repair),
         2..=4 if suits_hints => rely_on(plan, Mechanism::Hints),
         _ => {}

@@ -12,6 +12,7 @@ use crate::cluster::check::convergence;
 use crate::cluster::{Cluster, OperationId, Probe};
 use crate::command::numbers::counted;
 use crate::tools::campaign::plan::{NemesisOp, Outage};
+use crate::tools::campaign::updates::is_hot;
 use crate::types::{Level, Time};
 
 impl SeedRun<'_> {
@@ -167,7 +168,9 @@ impl SeedRun<'_> {
         // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
         let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
         // The other half of the keys keeps its values for the removal.
-        let half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
+        let mut half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
+        // A put that meets a ballot has to read too.
+        half.retain(|key| can_read || !is_hot(key));
         self.use_keys(&half, [Level::Quorum], can_read)?;
         self.outcome.probes.insert(Probe::QuorumAlone, 1);
         self.remove_or_fail(absent)
