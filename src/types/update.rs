@@ -74,7 +74,7 @@ impl KeyChange {
                 if !holds {
                     return Err(Unchanged::Condition(found.map(|(value, old)| (value.clone(), old.id()))));
                 }
-                Ok((value.clone(), expires.filter(|_| value.is_some())))
+                Ok((value.clone(), if value.is_some() { expires } else { None }))
             }
             &KeyChange::Increment(by) => {
                 let number = found.map_or(Some(0), |(value, _)| parse_integer(value)).ok_or(Unchanged::NotANumber)?;

@@ -71,7 +71,7 @@ fn first_message_detects_clock_step() {
 
 /// The coordinator is no replica of the key, so only the replies to its read tell it the version.
 #[test]
-fn put_is_above_what_its_coordinator_has_read() {
+fn put_follows_earlier_read() {
     let mut net = Net::of(5, 1);
     let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();

@@ -302,8 +302,11 @@ impl Exchange {
 
     /// Describes the success of a put or a get at a majority that rests on replies with a higher ballot.
     fn wrong_votes(&self, answer: &ClientAnswer) -> Option<Mismatch> {
+        if !is_majority(answer.level) {
+            return None;
+        }
         let replies = || self.answers.iter().filter_map(|(node, _, answer)| Some((*node, answer.as_ref().ok()?)));
-        let version = match answer.outcome.as_ref().ok().filter(|_| is_majority(answer.level))? {
+        let version = match answer.outcome.as_ref().ok()? {
             Outcome::Stored { version, .. } => *version,
             Outcome::Found { entry, .. } => {
                 // A ballot at or below a floor can no longer be accepted.
