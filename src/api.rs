@@ -14,6 +14,8 @@ pub mod latency;
 #[cfg(feature = "cli")]
 pub(crate) mod movement;
 #[cfg(feature = "cli")]
+mod open_transactions;
+#[cfg(feature = "cli")]
 pub(crate) mod recording;
 #[cfg(feature = "cli")]
 mod report;
@@ -34,7 +36,10 @@ pub use crate::node::NodeOutage;
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use crate::protocol::ring_change::RepairStats;
 pub use crate::storage::StorageError;
-pub use crate::types::{Condition, Diagnostic, ErrorCode, KeyChange};
+pub use crate::types::{Condition, Diagnostic, ErrorCode, Expiry, Found, KeyChange, KeyWrite, Transaction};
 
 #[cfg(feature = "cli")]
-pub use {backend::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};
+pub use {
+    backend::*, open_transactions::OpenTransactions, report::*, request::*, settings::ClusterSettings,
+    summary::StoredKeys,
+};

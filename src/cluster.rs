@@ -242,6 +242,7 @@ pub struct Cluster {
     answers: BTreeMap<OperationId, Result<OpReport, Error>>,
     workload: workload::WorkloadState,
     history: history::SimHistory,
+    transactions: crate::api::OpenTransactions,
     interrupt_flag: Arc<AtomicBool>,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
@@ -264,6 +265,7 @@ impl Cluster {
             answers: BTreeMap::new(),
             workload: Default::default(),
             history: Default::default(),
+            transactions: Default::default(),
             interrupt_flag: Arc::default(),
             interrupt: InterruptState::default(),
             outputs: Vec::new(),

@@ -32,6 +32,7 @@ pub mod script_header;
 pub mod split;
 pub mod suggest;
 pub mod topics;
+mod transaction;
 pub mod units;
 pub mod wrap;
 
@@ -44,3 +45,4 @@ pub use parse::{ParsedCommand, parse};
 pub use response::{Milestone, ProgressFn, Response};
 
 pub use crate::types::escape;
+pub use transaction::not_in_transaction;

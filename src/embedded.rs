@@ -23,6 +23,7 @@ mod servers;
 mod serving;
 mod settings;
 mod stats;
+mod transaction;
 mod update;
 
 use std::fmt;
@@ -40,6 +41,7 @@ pub use listing::Iter;
 #[cfg(feature = "cli")]
 pub(crate) use serving::{BatchWrite, ExclusiveBatch};
 pub use stats::{ServerStats, Stats};
+pub use transaction::Txn;
 
 use inner::StoreInner;
 use maintenance::StoreHandle;
@@ -54,7 +56,7 @@ use maintenance::StoreHandle;
 /// With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
 /// [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
 /// acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
-/// skew.
+/// skew. A [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically.
 ///
 /// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
 /// server's table is in memory, so memory grows with the number of keys, and the log with the data.

@@ -13,6 +13,7 @@
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
 //! | `zones` | decides that quickly, if each write has its own value |
+//! | `dependencies` | judges transactions over several keys instead, by cycles of dependencies |
 //! | `register` | the form of a key's operations that these checks work on |
 //!
 //! Caveat: a verdict is about the history alone. A store that passes may still break its promise in another run.
@@ -21,6 +22,7 @@
 //! also on histories that Jepsen recorded.
 
 mod anomalies;
+mod dependencies;
 mod file;
 mod proof;
 mod recorder;
@@ -33,6 +35,7 @@ mod writer;
 pub mod zones;
 
 pub use anomalies::{Anomalies, Outage};
+pub use dependencies::{IsolationAnomaly, ObservedTransaction, find_isolation_anomaly};
 pub use file::{MalformedHistory, read};
 pub use recorder::{HistoryRecorder, RecordedHistory, Ticket};
 pub use verdict::{Verdict, Violation, judge};

@@ -64,6 +64,7 @@
 //! | to | use |
 //! |---|---|
 //! | keep data in your program | [`KeyValueStore`], with settings from [`Builder`] |
+//! | change several keys atomically | [`KeyValueStore::transaction`] |
 //! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
 //! | write code for any kind of cluster | [`api::Backend`] |
 //! | place keys by consistent hashing | [`ring::Ring`] |
@@ -124,7 +125,7 @@ mod types;
 
 #[doc(inline)]
 pub use {
-    embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats},
+    embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats, Txn},
     storage::log::SyncPolicy,
     types::{Epoch, Key, Level, Levels, LimitError, NodeId, Replicas, Time, Token, TokenRange, Value, Version},
 };

@@ -31,6 +31,7 @@ mod replica;
 mod rollback;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod updates;
 mod wall_clock;
 
@@ -42,6 +43,7 @@ pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use merged_scan::{MergedScan, list_page};
 pub use outage::NodeOutage;
 pub use replica::{Durability, Replica, Staged};
+pub use transactions::SWEEP_EVERY;
 
 use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};
 use crate::protocol::election::HardState;
@@ -50,6 +52,7 @@ use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation};
+use crate::protocol::transaction::{Conclusion, Phase};
 use crate::protocol::witness::{LogClaim, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
@@ -60,6 +63,7 @@ use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
 use commit::{Deferred, GroupCommit};
+use transactions::Procedures;
 use wall_clock::ClockWatch;
 
 /// The current time at a node.
@@ -90,6 +94,8 @@ pub enum NodeOutput {
     Send(Envelope),
     /// Answer a client. Each request gets one answer, at its deadline at the latest.
     Answer(Box<ClientAnswer>),
+    /// Answer the client of a transaction, or of a request that could not get past an intent.
+    Conclusion(OperationId, Box<Conclusion>),
     /// Pass this event to traces, metrics and checkers.
     Event(NodeEvent),
 }
@@ -103,6 +109,13 @@ pub enum NodeEvent {
     /// this entry. During a ring change `replicas` has the replicas of both rings.
     /// Emitted only after [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
+    /// A request has met an intent. It starts again when that is resolved.
+    Blocked(OperationId),
+    /// A transaction, a blocked request or a sweep begins steps that take so many round trips.
+    /// Emitted only after [`Node::observe`].
+    Phase { operation: OperationId, phase: Phase, round_trips: u8 },
+    /// A majority has stored a value that a transaction has committed. Emitted only after [`Node::observe`].
+    Applied(Box<ClientAnswer>),
     /// The replica has adopted a topology.
     Adopted,
     /// An operation continues in this newer epoch.
@@ -164,6 +177,7 @@ pub struct Node {
     timers: BTreeSet<(Time, TaskId)>,
     /// The updates of each key that have no answer yet. Only the first one runs.
     update_queues: BTreeMap<Key, VecDeque<TaskId>>,
+    procedures: Procedures,
     next_task: u64,
     late_answers: u64,
     /// The time at which the agent is due.
@@ -243,6 +257,7 @@ impl Node {
             tasks: BTreeMap::new(),
             timers: BTreeSet::new(),
             update_queues: BTreeMap::new(),
+            procedures: Procedures::default(),
             next_task: 0,
             late_answers: 0,
             commits: GroupCommit::default(),
@@ -255,6 +270,7 @@ impl Node {
             outputs: Vec::new(),
         };
         node.update_claim();
+        node.schedule_sweep(now);
         if recovered.newest.is_some_and(|newest| is_from_future(newest, now.shared)) {
             node.watch_recovered_values(now);
         }
@@ -353,7 +369,7 @@ impl Node {
 
     /// Returns the monotonic time at which [`Node::on_time`] is due.
     pub fn wake_at(&self) -> Time {
-        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
+        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at).min(self.procedures.wake_at());
         self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at).min(self.clock_watch.wake_at())
     }
 
@@ -370,6 +386,7 @@ impl Node {
         }
 
         self.wake_tasks(now);
+        self.wake_procedures(now);
         if self.hint_check_at <= now.monotonic {
             self.check_hints(now);
         }

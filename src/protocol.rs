@@ -6,6 +6,7 @@
 //! | to learn | see |
 //! |---|---|
 //! | how a put or a get runs, with retries and read repair | [`operation`] |
+//! | how several keys change atomically | [`transaction`] |
 //! | when enough replicas have answered | [`quorum`] |
 //! | how a write gets its version | [`hlc`] |
 //! | how a replica gets the writes that it missed | [`hints`], and anti-entropy in [`ring_change`] |
@@ -34,5 +35,6 @@ pub mod quorum;
 pub mod ring_change;
 #[cfg(test)]
 mod testing;
+pub mod transaction;
 pub mod wire;
 pub mod witness;

@@ -11,7 +11,7 @@
 //!
 //! # Caveats
 //! - A write that a node may have received before it fell silent is repeated at the next node, with a newer version.
-//!   That hides another client's write in between.
+//!   That hides another client's write in between. A change and a transaction that writes are never repeated.
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
 //!   key, and others may write meanwhile.
 //! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
@@ -28,6 +28,7 @@ mod keys;
 mod routing_table;
 #[cfg(test)]
 mod tests;
+pub mod transaction;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,10 +41,9 @@ pub use self::flags::ClientFlags;
 use self::http::{HttpClient, NoResponse};
 pub use self::http::{NodeRequest, NodeResponse, peer_agent, peer_config, sender_agent, sender_name};
 pub use self::identity::{Identity, is_node_address};
-pub use self::keys::labels_in;
+pub use self::keys::{labels_in, parse_version, send_change};
 pub use self::routing_table::RoutingTable;
-use crate::api::ClusterSettings;
-use crate::api::Error;
+use crate::api::{ClusterSettings, Error, OpenTransactions};
 use crate::types::Time;
 
 /// A node that can be asked.
@@ -78,6 +78,7 @@ pub struct LiveClient {
     /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
     notes: Vec<String>,
+    transactions: OpenTransactions,
 }
 
 impl LiveClient {
@@ -95,6 +96,7 @@ impl LiveClient {
             silent: BTreeMap::new(),
             unlisted: Vec::new(),
             notes: Vec::new(),
+            transactions: OpenTransactions::default(),
         };
         client.fetch_first_ring()?;
         let opening = client.opening();
@@ -260,6 +262,15 @@ impl LiveClient {
             return Ok(pages);
         }
         Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "restart the nodes: kvsim node PORT"))
+    }
+
+    /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
+    fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
+        if self.flags.is_static {
+            let instead = "start the nodes with --join, and the client without --static";
+            return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });
+        }
+        Ok(())
     }
 
     /// Returns the node called `label`, or all nodes without a label.

@@ -3,12 +3,14 @@
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file and of `database.rs`; the `tests.rs` in `key`, `escape`, `rng` and `update`.
+//! Tests: at the end of this file and of `database.rs`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and
+//! `update`.
 
 pub(crate) mod clock;
 mod database;
 mod diagnostic;
 pub mod escape;
+mod intent;
 mod key;
 mod limits;
 mod named_enum;
@@ -16,6 +18,7 @@ pub mod rng;
 pub(crate) mod sync;
 #[cfg(test)]
 pub(crate) mod testing;
+mod transaction;
 mod update;
 
 use std::collections::BTreeSet;
@@ -28,11 +31,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
 pub(crate) use diagnostic::error_with_diagnostic;
 pub use diagnostic::{Diagnostic, ErrorCode};
+pub use intent::{Intent, TransactionId};
 pub use key::{ByToken, Key};
 pub use limits::{
-    DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, check_label,
+    DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP,
+    MAX_VNODES, check_label,
 };
 pub(crate) use named_enum::named_enum;
+pub use transaction::{Expiry, Found, IntentChange, KeyWrite, Transaction, TransactionDraft};
 pub use update::{Condition, KeyChange, Lineage, Unchanged};
 
 /// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
@@ -208,7 +214,7 @@ pub struct Entry {
     pub version: Version,
     /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
     pub expires: Option<Time>,
-    /// The ids of the last writes, if an update has stored the entry.
+    /// The ids of the last writes and the intent, if an update has stored the entry.
     pub lineage: Option<Lineage>,
 }
 
@@ -225,6 +231,31 @@ impl Entry {
         self.lineage.as_ref().and_then(|lineage| lineage.ids().first().copied()).unwrap_or(self.version)
     }
 
+    /// Returns the [id](Entry::id), or `None` if an update has stored the entry for a key that was never written.
+    pub fn written_at(&self) -> Option<Version> {
+        Some(self.id()).filter(|id| *id > Version::ZERO)
+    }
+
+    /// Returns the write that an unfinished transaction wants to make. Until that is resolved, `value` is the old value.
+    #[inline]
+    pub fn intent(&self) -> Option<&Intent> {
+        self.lineage.as_ref()?.intent()
+    }
+
+    /// Returns the bytes of its value, and of the value of its intent.
+    pub fn data_bytes(&self) -> usize {
+        let new = self.intent().and_then(|intent| intent.value.as_ref());
+        self.value.iter().chain(new).map(|value| value.len()).sum()
+    }
+
+    /// Returns what a clear up to `cleared_before` leaves of an entry that an update has stored again above it, or `None`
+    /// if the clear does not concern it.
+    pub fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
+        let lineage = self.lineage.as_ref().filter(|_| self.id() <= cleared_before)?;
+        let intent = lineage.intent().filter(|intent| intent.transaction.version > cleared_before);
+        Some(Entry { lineage: Some(lineage.with_intent(intent.cloned())), ..self.without_value() })
+    }
+
     /// Returns a tombstone of the same version and lineage.
     #[must_use]
     pub fn without_value(&self) -> Entry {
@@ -233,14 +264,14 @@ impl Entry {
 
     /// Returns `true` if this entry replaces `other`.
     ///
-    /// The newer version wins. At equal versions a tombstone beats a value, then the larger bytes win, then the later
-    /// expiry. The order is total, so merging entries in any order gives the same result.
+    /// The newer version wins. At equal versions an entry without an intent wins, then a tombstone, then the larger
+    /// bytes, then the later expiry. The order is total, so merging entries in any order gives the same result.
     pub fn supersedes(&self, other: &Entry) -> bool {
-        self.rank() > other.rank()
+        self.version.cmp(&other.version).then_with(|| self.rank().cmp(&other.rank())).is_gt()
     }
 
-    fn rank(&self) -> (Version, bool, Option<&[u8]>, Option<Time>) {
-        (self.version, self.value.is_none(), self.value.as_deref(), self.expires)
+    fn rank(&self) -> (bool, bool, Option<&[u8]>, Option<Time>) {
+        (self.intent().is_none(), self.value.is_none(), self.value.as_deref(), self.expires)
     }
 
     /// Returns the value that a client sees at `now`: `None` for a tombstone or an expired value.
@@ -370,6 +401,12 @@ impl Level {
             Level::Quorum => replicas / 2 + 1,
             Level::All => replicas.max(1),
         }
+    }
+
+    /// Returns this level if it is a majority of `replicas` nodes, and otherwise quorum.
+    pub(crate) fn or_quorum(self, replicas: u8) -> Level {
+        let replicas = usize::from(replicas);
+        if 2 * self.need(replicas) > replicas { self } else { Level::Quorum }
     }
 }
 

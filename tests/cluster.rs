@@ -25,6 +25,7 @@ mod rebalancing;
 mod repairs;
 mod ring_change;
 mod time_bounds;
+mod transactions;
 mod traps;
 mod updates;
 mod views;

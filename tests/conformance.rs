@@ -28,6 +28,7 @@ fn simulated_cluster_conforms() {
     assert_serves_keys(&mut cluster);
     assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator", "changes"]);
     assert_changes_keys(&mut cluster);
+    assert_runs_transactions(&mut cluster);
 }
 
 #[test]
@@ -55,7 +56,9 @@ fn live_nodes_conform() {
     let (mut client, _) =
         LiveClient::connect(ClientFlags { peers, is_static: false, commands: None }, settings).unwrap();
     assert_serves_keys(&mut client);
-    assert_offers(&mut client, &["administration", "inspection", "node views"]);
+    assert_offers(&mut client, &["administration", "inspection", "node views", "changes"]);
+    assert_changes_keys(&mut client);
+    assert_runs_transactions(&mut client);
 }
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and times.
@@ -126,6 +129,27 @@ fn assert_changes_keys(backend: &mut impl Backend) {
     assert!(answer(backend, &format!("put n 0 --if-version {version}")).contains("PUT n = 0"));
     assert!(answer(backend, &format!("del n --if-version {version}")).contains("KV-E139"));
     assert_eq!(answer(backend, "keys").lines().filter(|key| ["n", "lock"].contains(key)).collect::<Vec<_>>(), ["n"]);
+}
+
+/// Interleaves two transactions, and looks for a part of each answer or error.
+fn assert_runs_transactions(backend: &mut impl Backend) {
+    let script = [
+        ("mput ann 100 bob 100", ""),
+        ("begin late", ""),
+        ("incr ann -1", "99"),
+        ("put carol 1", ""),
+        ("begin early", ""),
+        ("incr ann -10", "90"),
+        ("del bob", ""),
+        ("put \"\\xff\" \"\\xfe\"", ""),
+        ("commit early", "COMMIT"),
+        ("commit late", "KV-E139"),
+        ("mget ann bob carol \"\\xff\"", "ann = 90\nbob (nil)\ncarol (nil)\n\"\\xff\" = \\xfe\n"),
+    ];
+    for (line, expected) in script {
+        let answer = run(backend, line).unwrap_or_else(|error| error.to_string());
+        assert!(answer.contains(expected) && answer.contains("KV-E") == expected.contains("KV-E"), "{line}: {answer}");
+    }
 }
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.

@@ -10,4 +10,5 @@ mod iteration;
 mod kill;
 mod reclaim;
 mod threads;
+mod transactions;
 mod updates;

@@ -49,6 +49,16 @@ fn serves_the_prompt(engine: &str) {
     let verdict = run.last("check");
     assert_eq!(verdict["linearizable"], true);
     assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
+    runs_conditional_writes(engine);
+}
+
+fn runs_conditional_writes(engine: &str) {
+    let lock = "put lock ann --if-absent; put lock bob --if-absent; put lock bob --if ann; del lock --if ann";
+    let run = Run::new(engine, &format!("{lock}; incr lock; del lock --if bob; get lock; incr n 5; incr n -7; check"));
+    assert_eq!(run.codes(), ["KV-E139", "KV-E139", "KV-E137"], "{:?}", run.errors);
+    run.assert_advises("'lock' is 'ann'");
+    assert_eq!(run.field("incr", "value"), [json!("5"), json!("-2")]);
+    assert_eq!((&run.last("get")["value"], &run.last("check")["linearizable"]), (&Value::Null, &json!(true)));
 }
 
 #[test]

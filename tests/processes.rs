@@ -8,6 +8,7 @@ mod clock;
 mod faults;
 mod load;
 mod rebuild;
+mod transactions;
 pub(crate) mod world;
 
 use world::{Node, SmallDisk, World, get, put};

@@ -3,6 +3,7 @@
 //! A caller asks for what it needs, such as [`Backend::faults`], and gets E147 from a backend that lacks it.
 
 use super::error::Error;
+use super::open_transactions::OpenTransactions;
 use super::report::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, Fault, FaultReport, HealReport, HealScope,
     LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReplicaCopy, RingPlan,
@@ -22,14 +23,16 @@ pub trait Backend {
     /// An admin command that has been started; `()` if the backend has no [`Administration`].
     type Job;
 
-    /// Starts a get, a put, a delete or a change. A backend that cannot run a change atomically fails with E147.
+    /// Starts a get, a put, a delete, a change or a transaction. A backend that cannot run one of the last two atomically
+    /// fails with E147.
     ///
     /// # Errors
     /// Any error of the request may come here or from `poll`. [`Error::is_indeterminate`] tells whether it may have
     /// had an effect.
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error>;
 
-    /// Returns the reply to a request, once it has arrived: a read for a get, and a write for the others.
+    /// Returns the reply to a request, once it has arrived: a read for a get, a commit for a transaction, and a write for
+    /// the others.
     fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>>;
 
     /// Returns all keys that have a value, in byte order.
@@ -44,8 +47,13 @@ pub trait Backend {
     /// Starts a request, and waits for its reply.
     fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
         let mut pending = self.start(request)?;
+        self.wait_for(&mut pending)
+    }
+
+    /// Waits for the reply to a request that has been started.
+    fn wait_for(&mut self, pending: &mut Self::Pending) -> Result<OpReport, Error> {
         loop {
-            if let Some(reply) = self.poll(&mut pending) {
+            if let Some(reply) = self.poll(pending) {
                 return reply;
             }
             self.pass_time();
@@ -71,6 +79,11 @@ pub trait Backend {
     /// Returns the size of the largest value that can be put, in bytes.
     fn max_value(&mut self) -> usize {
         MAX_VALUE_CAP
+    }
+
+    /// Returns the transactions of the prompt, if the backend has transactions and serves one session.
+    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
+        Err(no_session())
     }
 
     /// Returns the means to change the ring and the settings.
@@ -233,10 +246,9 @@ pub trait Simulator<Pending> {
     ) -> Result<Explanation, Error>;
 }
 
-/// Returns E147 for a [`KeyChange`](super::KeyChange) `on` a backend that cannot run it.
-pub(crate) fn no_changes(on: &'static str) -> Error {
-    let instead = "run kvsim in your shell for a simulated cluster, or send If-Match to a kvsim node by HTTP";
-    Error::Unsupported { what: "a conditional write or an increment", on, instead }
+/// Returns E147 for `begin` on a backend that many clients share.
+pub(crate) fn no_session() -> Error {
+    Error::Unsupported { what: "a transaction of the prompt", on: "a server", instead: "use MULTI, or POST /txn" }
 }
 
 /// Returns E147 for something that a backend does not offer.

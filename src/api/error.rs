@@ -69,6 +69,17 @@ pub enum Error {
     /// E203: other writes of the key came first until the deadline. E202 if the request `may_have_written`: **then it
     /// may have taken effect.**
     Contended { may_have_written: bool },
+    /// E201, or E120 if `is_disk_full`: a step of a transaction has found no majority for a key or a record, which `of`
+    /// names. The transaction was aborted. A request that has met an intent can get this too.
+    NoMajority {
+        of: String,
+        needed: usize,
+        reachable: usize,
+        missing: Vec<(String, Cow<'static, str>)>,
+        is_disk_full: bool,
+    },
+    /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
+    CommitUnknown { missing: Vec<(String, Cow<'static, str>)> },
     /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
     DiskFull { nodes: Vec<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
@@ -175,7 +186,9 @@ impl Error {
             Error::Contended { may_have_written: false } => ErrorCode::Unavailable,
             Error::DiskFull { .. } | Error::ReplicaDisks { is_full: true, .. } => ErrorCode::DiskFull,
             Error::ReplicaDisks { is_full: false, .. } => ErrorCode::WriteFailed,
-            Error::NoQuorum { .. } => ErrorCode::NoQuorum,
+            Error::NoMajority { is_disk_full: true, .. } => ErrorCode::DiskFull,
+            Error::NoQuorum { .. } | Error::NoMajority { .. } => ErrorCode::NoQuorum,
+            Error::CommitUnknown { .. } => ErrorCode::Timeout,
             Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::WriteUnanswered { .. } => {
                 ErrorCode::Timeout
             }
@@ -203,7 +216,7 @@ impl Error {
     /// Returns true if the request may have had an effect, or may still have one. Read the key to find out.
     pub fn is_indeterminate(&self) -> bool {
         match self {
-            Error::WriteTimeout { .. } | Error::WriteUnanswered { .. } => true,
+            Error::WriteTimeout { .. } | Error::WriteUnanswered { .. } | Error::CommitUnknown { .. } => true,
             Error::ReplicaDisks { is_write, .. } => *is_write,
             Error::Contended { may_have_written } => *may_have_written,
             // The ring change has begun.
@@ -266,6 +279,8 @@ impl Error {
             }
             Self::ConditionFailed { key, found } => {
                 let state = match found {
+                    // Not every store has versions.
+                    Some((value, Version::ZERO)) => format!("is '{}'", escape::abbreviated(value)),
                     Some((value, version)) => format!("is '{}' (version {version})", escape::abbreviated(value)),
                     None => "has no value".to_owned(),
                 };
@@ -281,6 +296,20 @@ impl Error {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
                     .unchanged()
                     .hint("try again, with fewer clients on this key")
+            }
+            Self::NoMajority { of, needed, reachable, missing, is_disk_full } => {
+                let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
+                let remedy = match is_disk_full {
+                    true => format!("{}try again", first_remedy(missing)),
+                    false => "bring nodes back, or raise --timeout if they are only slow".to_owned(),
+                };
+                error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
+                    .unchanged()
+                    .hint(format!("{remedy}: a transaction needs a majority, in up to 11 round trips"))
+            }
+            Self::CommitUnknown { missing } => {
+                error(format!("the transaction may or may not have committed{}", reasons(missing)))
+                    .hint("read its keys before you repeat it: all of its writes take effect, or none")
             }
             Self::DiskFull { nodes } => {
                 let first = nodes.first().map_or("", String::as_str);

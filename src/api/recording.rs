@@ -155,6 +155,8 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<&'static str>,
     },
+    /// A commit, or a request that has met an intent, begins steps that take so many round trips.
+    Phase { op: u64, name: &'static str, round_trips: u8 },
     /// A message leaves.
     Send {
         id: u32,
@@ -231,7 +233,7 @@ pub struct PlotImage {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum LogRecord {
-    /// The sequence number, `put` or `delete`, the value, the key and the version.
+    /// The sequence number, `put`, `delete`, `prepare` or `intent`, the value, the key and the version.
     Write(u64, &'static str, String, String, String),
     /// The sequence number, the kind and the content of any other record.
     Control(u64, &'static str, String),

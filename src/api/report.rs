@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Error;
 use crate::protocol::operation::Effect;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Key, Time, Value, Version, named_enum};
+use crate::types::{Epoch, Found, Key, Time, Value, Version, named_enum};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -137,28 +137,50 @@ pub enum OpReport {
     Written(WriteReport),
     /// A get.
     Read(ReadReport),
+    /// A transaction.
+    Committed(TransactionReport),
+}
+
+/// The result of a transaction that has committed.
+#[derive(Clone, Debug, Default)]
+pub struct TransactionReport {
+    /// The results of its reads, in their order.
+    pub values: Vec<Found>,
+    /// Its latency, with all attempts.
+    pub took: Time,
 }
 
 impl OpReport {
     /// Returns the reply to a get.
     ///
     /// # Panics
-    /// Panics if it is the reply to a write.
+    /// Panics if it is the reply to another request.
     pub fn into_read(self) -> ReadReport {
         match self {
             OpReport::Read(report) => report,
-            OpReport::Written(_) => panic!("a get is answered by a read"),
+            _ => panic!("a get is answered by a read"),
         }
     }
 
     /// Returns the reply to a put or a delete.
     ///
     /// # Panics
-    /// Panics if it is the reply to a get.
+    /// Panics if it is the reply to another request.
     pub fn into_written(self) -> WriteReport {
         match self {
             OpReport::Written(report) => report,
-            OpReport::Read(_) => panic!("a put or a delete is answered by a write"),
+            _ => panic!("a put or a delete is answered by a write"),
+        }
+    }
+
+    /// Returns the reply to a transaction.
+    ///
+    /// # Panics
+    /// Panics if it is the reply to another request.
+    pub fn into_committed(self) -> TransactionReport {
+        match self {
+            OpReport::Committed(report) => report,
+            _ => panic!("a transaction is answered by a commit"),
         }
     }
 }
@@ -255,12 +277,25 @@ pub struct Explanation {
     pub took: Time,
     /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
     pub messages: Vec<TracedMessage>,
+    /// The phases of a transaction, or of a request that has met an intent.
+    pub phases: Vec<TracedPhase>,
     /// The replicas that the coordinator skipped because it considers them dead.
     pub taken_for_dead: Vec<String>,
     /// The replicas for which the coordinator stored a hint.
     pub hinted: Vec<String>,
     /// The answer.
     pub answer: Result<OpReport, Error>,
+}
+
+/// Steps of a transaction that run at once.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TracedPhase {
+    /// Their purpose: `place intents`, `validate` and so on.
+    pub name: &'static str,
+    /// The start time.
+    pub started: Time,
+    /// The round trips that they take, unless one is repeated or has to repair.
+    pub round_trips: u64,
 }
 
 /// A message of an operation.
@@ -391,6 +426,8 @@ pub struct ReplicaCopy {
     pub value: Option<Value>,
     /// The version of the value or the tombstone.
     pub version: Option<Version>,
+    /// The value that an unfinished transaction wants to write; `Some(None)` for a delete.
+    pub intent: Option<Option<Value>>,
 }
 
 named_enum! {

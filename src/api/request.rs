@@ -1,14 +1,16 @@
 //! The requests of clients and operators.
 
+use std::sync::Arc;
+
 use super::error::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
 use crate::node::ClientOp;
-use crate::types::{Key, KeyChange, Level, Time, Unchanged, Value};
+use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Unchanged, Value};
 
-/// A client's request for one key.
+/// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
 pub struct KeyRequest {
-    /// The key.
+    /// The key. For a transaction it only chooses the coordinator.
     pub key: Key,
     /// The thing to do with it.
     pub action: KeyAction,
@@ -20,6 +22,30 @@ impl KeyRequest {
     /// Returns a request, or E130 if `key` is empty or too long.
     pub fn new(key: &[u8], action: KeyAction, options: &RequestOptions) -> Result<KeyRequest, Error> {
         Ok(KeyRequest { key: Key::new(key)?, action, options: options.clone() })
+    }
+
+    /// Returns the request that commits a transaction, or `None` if that names no key.
+    pub fn transaction(transaction: Transaction, options: &RequestOptions) -> Option<KeyRequest> {
+        let key = transaction.first_key()?.clone();
+        Some(KeyRequest { key, action: KeyAction::Transaction(Arc::new(transaction)), options: options.clone() })
+    }
+
+    /// Returns the bytes of its keys, and of the values that it writes.
+    pub(crate) fn size(&self) -> usize {
+        let KeyAction::Transaction(transaction) = &self.action else {
+            return self.key.bytes().len() + self.action.value().map_or(0, |value| value.len());
+        };
+        let values = transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
+        transaction.keys().into_iter().map(|key| key.bytes().len()).chain(values).sum()
+    }
+
+    /// Returns the keys that it may give a value. `WATCH` notices a delete by the key's version.
+    pub(crate) fn put_keys(&self) -> Vec<Key> {
+        match &self.action {
+            KeyAction::Get | KeyAction::Delete => Vec::new(),
+            KeyAction::Put(_) | KeyAction::Change(_) => vec![self.key.clone()],
+            KeyAction::Transaction(transaction) => transaction.writes.keys().cloned().collect(),
+        }
     }
 }
 
@@ -34,10 +60,35 @@ pub enum KeyAction {
     Delete,
     /// Writes if a condition holds, or increments. It needs a majority, whatever the level.
     Change(KeyChange),
+    /// Reads and writes several keys atomically. It needs a majority for each, whatever the level.
+    Transaction(Arc<Transaction>),
 }
 
 impl KeyAction {
-    /// Returns the value that the client wants stored.
+    /// Returns `true` unless it only reads.
+    pub fn is_write(&self) -> bool {
+        match self {
+            KeyAction::Get => false,
+            KeyAction::Transaction(transaction) => !transaction.writes.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Checks that no value has more than `max_value` bytes, and that a transaction is not too large.
+    ///
+    /// # Errors
+    /// E131.
+    pub fn check_limits(&self, max_value: usize) -> Result<(), Error> {
+        match (self, self.value()) {
+            (KeyAction::Transaction(transaction), _) => Ok(transaction.check_limits(max_value)?),
+            (_, Some(value)) if value.len() > max_value => {
+                Err(LimitError::Value { len: value.len(), max: max_value }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the value that the client wants stored under the request's key.
     pub fn value(&self) -> Option<&Value> {
         match self {
             KeyAction::Put(value) | KeyAction::Change(KeyChange::Write { value: Some(value), .. }) => Some(value),
@@ -52,6 +103,7 @@ impl KeyAction {
             KeyAction::Put(value) => ClientOp::Put { value: Some(value), expires },
             KeyAction::Delete => ClientOp::Delete,
             KeyAction::Change(change) => ClientOp::Change { change, expires },
+            KeyAction::Transaction(transaction) => ClientOp::Transaction(transaction),
         }
     }
 }

@@ -96,7 +96,8 @@ impl ReplicaCopy {
 
         let entry = found.flatten();
         let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
-        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version) }
+        let intent = entry.as_ref().and_then(Entry::intent).map(|intent| intent.value.clone());
+        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version), intent }
     }
 }
 

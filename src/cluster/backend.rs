@@ -2,15 +2,16 @@
 
 use super::Cluster;
 use super::admin::job::AdminJob;
+use crate::api::backend::no_session;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
     EventReport, Explanation, Fault, FaultInjection, FaultReport, HealReport, HealScope, Inspection, KeyRequest,
-    LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, Placement, PowerLossReport, ReplicaCopy, RingPlan,
-    RingReport, Scanned, Simulator, StatsReport, StatusReport,
+    LeaderReport, MembersReport, MetricsView, NodeViews, OpReport, OpenTransactions, Placement, PowerLossReport,
+    ReplicaCopy, RingPlan, RingReport, Scanned, Simulator, StatsReport, StatusReport,
 };
 use crate::protocol::envelope::OperationId;
-use crate::types::{Levels, LimitError, Time};
+use crate::types::{Levels, Time};
 
 /// Virtual time passes while a request has no reply, and only then.
 impl Backend for Cluster {
@@ -18,12 +19,7 @@ impl Backend for Cluster {
     type Job = Box<AdminJob>;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
-        let max = self.world.config.max_value;
-        if let Some(value) = action.value()
-            && value.len() > max
-        {
-            return Err(LimitError::Value { len: value.len(), max }.into());
-        }
+        action.check_limits(self.world.config.max_value)?;
         self.start_recorded(key, action, &options)
     }
 
@@ -57,6 +53,10 @@ impl Backend for Cluster {
 
     fn max_value(&mut self) -> usize {
         self.world.config.max_value
+    }
+
+    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
+        if self.world.is_served { Err(no_session()) } else { Ok(&mut self.transactions) }
     }
 
     fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {

@@ -86,6 +86,7 @@ impl Cluster {
                         self.world.send(envelope, &mut self.observers);
                     }
                     NodeOutput::Answer(answer) => self.on_outcome(id, &answer),
+                    NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(id, operation, *conclusion),
                     NodeOutput::Event(event) => self.on_node_event(id, event),
                 }
             }
@@ -104,6 +105,7 @@ impl Cluster {
             }
             NodeEvent::Maintained(_) => self.world.disk_work += 1,
             NodeEvent::Replanned(_) | NodeEvent::Hint { .. } | NodeEvent::RolledBack { .. } => {}
+            NodeEvent::Blocked(_) | NodeEvent::Phase { .. } | NodeEvent::Applied(_) => {}
         }
     }
 

@@ -111,7 +111,7 @@ impl Cluster {
                 None => writes.iter().any(is_sent),
             };
             if is_arriving {
-                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None };
+                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None, intent: None };
             }
             ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
         };

@@ -12,10 +12,11 @@ use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::api::stats::OpStatus;
-use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, WriteReport};
+use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
+use crate::protocol::transaction::Conclusion;
 use crate::types::{Entry, Key, Level, LimitError, NodeId, Time};
 
 /// The number of operations that may wait for an answer at once. It bounds memory.
@@ -78,7 +79,8 @@ impl Cluster {
     pub fn finish_operations(&mut self) {
         let running = |cluster: &Cluster| {
             let processes = cluster.world.processes().filter(|(id, _)| cluster.world.is_responsive(*id));
-            processes.flat_map(|(_, process)| process.node.tasks().map(|task| task.operation())).collect::<Vec<_>>()
+            let operations = processes.flat_map(|(_, process)| process.node.operations());
+            operations.filter(|operation| *operation != OperationId::BACKGROUND).collect::<Vec<_>>()
         };
 
         // Operations that start later are not waited for. Simulated clients would keep starting new ones.
@@ -104,7 +106,7 @@ impl Cluster {
 
     /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
     fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
-        let is_write = !matches!(op, ClientOp::Get);
+        let is_write = op.is_write();
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
         let coordinator = choose_coordinator(&self.world, &key, is_write, level, options.via.as_deref());
@@ -122,8 +124,8 @@ impl Cluster {
 
         let epoch =
             self.world.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
-        let request =
-            ClientRequest { key, op, level, deadline: self.world.monotonic().plus(self.world.config.timeout) };
+        let timeout = op.timeout(self.world.config.timeout);
+        let request = ClientRequest { key, op, level, deadline: self.world.monotonic().plus(timeout) };
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
         self.observers.observe(&self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
@@ -131,7 +133,7 @@ impl Cluster {
         if self.world.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
             self.world.defer(SimEvent::ClientRequest { node: coordinator, operation: id }, &mut self.observers);
-            self.world.queue.schedule(self.world.now.plus(self.world.config.timeout), SimEvent::ClientTimeout(id));
+            self.world.queue.schedule(self.world.now.plus(timeout), SimEvent::ClientTimeout(id));
         } else {
             self.on_client_request(id);
         }
@@ -201,6 +203,15 @@ impl Cluster {
         self.finish(answer.operation, report);
     }
 
+    /// Passes the end of a transaction, or of a request that could not get past an intent, to its client.
+    pub(super) fn on_conclusion(&mut self, node: NodeId, id: OperationId, conclusion: Conclusion) {
+        let Some(client) = self.world.clients.open.get(&id) else { return };
+        let took = self.world.now.since(client.started);
+        let facts = CoordinatorFacts { world: &self.world, coordinator: node };
+        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
+        self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)));
+    }
+
     fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
         let key = &answer.key;
@@ -231,7 +242,7 @@ impl Cluster {
             replicas: self.world.labels_of(answer.planned.replicas.as_slice()),
             acks: self.world.labels_of(acks.as_slice()),
             needed: usize::from(answer.planned.needed),
-            version: entry.map(Entry::id),
+            version: entry.and_then(Entry::written_at),
             expires: entry.and_then(|entry| entry.expires),
             repaired: self.world.labels_of(repaired.as_slice()),
             missed,
@@ -246,7 +257,7 @@ impl Cluster {
         let is_paused = self.world.faults.is_paused(client.coordinator);
         if !is_paused
             && let Some(process) = self.world.process(client.coordinator)
-            && process.node.tasks().any(|task| task.operation() == id && !task.is_answered())
+            && process.node.owes_answer(id)
         {
             // The coordinator has resumed, and answers at the deadline itself.
             return;
@@ -257,7 +268,8 @@ impl Cluster {
         let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
         let missing = vec![(self.world.label(client.coordinator), why.into())];
         let error = match client.request.op {
-            ClientOp::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+            ClientOp::Transaction(_) => Error::CommitUnknown { missing },
             _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
         };
         self.finish(id, Err(error));

@@ -5,6 +5,7 @@ use std::io;
 use super::numbers::counted;
 use super::suggest;
 use crate::api::Error;
+use crate::api::error::first_names;
 use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
 
 /// E401: a line is not a valid command. Nothing was changed.
@@ -50,6 +51,10 @@ pub enum UsageError {
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys.
     NodeOrKey { name: String },
+    /// No transaction is current, or none has this `name`. `open` lists those there are.
+    NoTransaction { name: Option<String>, open: Vec<String> },
+    /// `begin` names a transaction that is open.
+    TransactionExists { name: String },
     /// `back` was asked to undo more changes than there are.
     NothingToUndo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
@@ -84,7 +89,8 @@ impl UsageError {
             Self::NothingToUndo { .. } => Some("back"),
             Self::BadLatency { .. } => Some("latency"),
             Self::NoOtherSide => Some("partition"),
-            Self::UnknownEscape { .. } => None,
+            Self::TransactionExists { .. } => Some("begin"),
+            Self::UnknownEscape { .. } | Self::NoTransaction { .. } => None,
             Self::UnclosedQuote { .. }
             | Self::TextAfterQuote { .. }
             | Self::LineTooLong { .. }
@@ -141,6 +147,9 @@ impl UsageError {
                 error(format!("unknown escape {typed} in double quotes: the line was not run"))
                     .hint("write a backslash as \\\\, or use single quotes")
             }
+            Self::NoTransaction { name, open } => no_transaction(name.as_deref(), open),
+            Self::TransactionExists { name } => error(format!("the transaction '{name}' is open already"))
+                .hint(format!("choose another name, or go on in it: switch {name}")),
             Self::NoOtherSide => {
                 error("partition: no node is left for the other side".to_owned()).hint("name fewer nodes")
             }
@@ -288,6 +297,18 @@ fn other_help(typed: &str) -> &'static str {
 
 fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
     nearest.map_or_else(|| otherwise.to_owned(), |name| format!("did you mean {name}?"))
+}
+
+fn no_transaction(name: Option<&str>, open: &[String]) -> Diagnostic {
+    let message = match name {
+        Some(name) => format!("no open transaction is called '{name}'"),
+        None => "you are in no transaction".to_owned(),
+    };
+    let hint = match open {
+        [] => "start one with begin".to_owned(),
+        open => format!("name an open one: {}", first_names(open, 8)),
+    };
+    Diagnostic::new(ErrorCode::Usage, message).hint(hint)
 }
 
 fn comment_hint(commented: bool) -> &'static str {

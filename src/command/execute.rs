@@ -3,7 +3,8 @@
 use super::grammar::FaultCommand;
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
-use super::{Command, CommandError, Response, UsageError, bulk, latency};
+use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
+use crate::api::backend::no_session;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     OpReport, RequestOptions, Scanned,
@@ -25,7 +26,11 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
+    if let Some(name) = transaction::owner_of(backend, &command) {
+        return transaction::access(backend, name, command);
+    }
     match command {
+        Command::Transaction(command) => transaction::control(backend, command),
         Command::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         Command::Dump { path, options } => bulk::dump(backend, &path, &options),
@@ -140,7 +145,9 @@ fn key_request(command: &Command, nth: usize) -> Option<Result<KeyRequest, Error
             (key, put(value), options)
         }
         Command::Delete { key, options } => (key, KeyAction::Delete, options),
-        Command::Change { key, change, options } => (key, KeyAction::Change(change.clone()), options),
+        Command::Change { key, change, options } | Command::ExplainChange { key, change, options, .. } => {
+            (key, KeyAction::Change(change.clone()), options)
+        }
         _ => return None,
     };
     Some(KeyRequest::new(key, action, options))
@@ -200,8 +207,18 @@ fn respond<B: Backend>(
             let mut put = |value| next().1.map(|reply| put_response(backend, reply, value, &options));
             Response::PutMany(pairs.into_iter().map(|(key, value)| KeyResult { key, result: put(value) }).collect())
         }
-        Command::ExplainPut { key, value, verbose, .. } => explained(backend, key, Some(value), verbose, next())?,
-        Command::ExplainGet { key, verbose, .. } => explained(backend, key, None, verbose, next())?,
+        Command::ExplainPut { key, value, verbose, .. } => {
+            explained(backend, "put", key, Some(value), verbose, next())?
+        }
+        Command::ExplainChange { key, change, verbose, .. } => {
+            let (operation, put) = match change {
+                KeyChange::Increment(_) => ("incr", None),
+                KeyChange::Write { value, .. } => ("put", value.map(|value| value.to_vec())),
+            };
+            explained(backend, operation, key, put, verbose, next())?
+        }
+        Command::Transaction(_) => return Err(no_session().into()),
+        Command::ExplainGet { key, verbose, .. } => explained(backend, "get", key, None, verbose, next())?,
         Command::Keys { node: None } => {
             let Scanned { found, skipped } = backend.scan()?;
             Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) }
@@ -378,6 +395,7 @@ fn running_change(backend: &mut impl Backend) -> Option<ChangeUnderWay> {
 
 fn explained<B: Backend>(
     backend: &mut B,
+    operation: &'static str,
     key: Vec<u8>,
     put: Option<Vec<u8>>,
     verbose: bool,
@@ -386,7 +404,7 @@ fn explained<B: Backend>(
     // A request that was refused at once has no course to explain.
     let Some((pending, started)) = request else { return Err(reply.err().unwrap_or(Error::NoNodes)) };
     let explanation = backend.simulator()?.explain_request(&pending, &key, started, reply)?;
-    Ok(Response::Explained { key, put, explanation: Box::new(explanation), verbose })
+    Ok(Response::Explained { operation, key, put, explanation: Box::new(explanation), verbose })
 }
 
 fn advance(backend: &mut impl Backend, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
@@ -446,7 +464,7 @@ fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandErr
             UsageError::check_weight(weight, backend.administration()?.base_vnodes())?;
         }
         // Otherwise the put would take effect, and only its explanation would be refused.
-        Command::ExplainPut { .. } | Command::ExplainGet { .. } => {
+        Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::ExplainChange { .. } => {
             backend.simulator()?;
         }
         // These two are checked whole, before any key is sent.

@@ -8,7 +8,7 @@ mod query;
 mod table;
 
 pub(super) use args::Args;
-pub use command::{Command, FaultCommand};
+pub use command::{Command, FaultCommand, TransactionCommand};
 pub use query::Query;
 pub use table::SPECS;
 
@@ -101,8 +101,10 @@ named_enum! {
         Mix = "a mix of reads and writes (50/50, 95/5, 100/0)",
         /// `addnode` or `removenode`.
         RingChange = "a change of the ring (addnode, removenode)",
-        /// `put` or `get`.
-        Operation = "an operation (put, get)",
+        /// `put`, `get`, `incr` or `commit`.
+        Operation = "an operation (put, get, incr, commit)",
+        /// The name of a transaction.
+        Transaction = "a name of up to 20 letters and digits (t1, alice)",
         /// The name of a command or a topic.
         Command = "a command or a topic",
         /// `on` or `off`.
@@ -137,7 +139,7 @@ impl ArgKind {
     fn normalize(self, text: &str) -> Option<String> {
         let as_typed = |is_valid: bool| is_valid.then(|| text.to_owned());
         let one_of = |words: &[&str]| words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string());
-        let command = |names: [&str; 2]| find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into());
+        let command = |names: &[&str]| find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into());
         match self {
             Self::Duration => as_typed(units::duration(text).is_some()),
             Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Time(0))),
@@ -151,8 +153,11 @@ impl ArgKind {
             Self::Offset => as_typed(units::offset(text).is_some()),
             Self::Command => as_typed(HelpSubject::find(text).is_some()),
             Self::Weight => units::weight(text).map(|weight| weight.to_string()),
-            Self::RingChange => command(["addnode", "removenode"]),
-            Self::Operation => command(["put", "get"]),
+            Self::RingChange => command(&["addnode", "removenode"]),
+            Self::Operation => command(&["put", "get", "incr", "commit"]),
+            Self::Transaction => {
+                as_typed((1..=20).contains(&text.len()) && text.bytes().all(|c| c.is_ascii_alphanumeric()))
+            }
             Self::Scope => one_of(&HealScope::ALL.map(HealScope::name)),
             Self::DiskState => one_of(&["full", "slow", "failing", "ok"]),
             Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
@@ -179,7 +184,7 @@ impl ArgKind {
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
-            Self::Failover | Self::Integer | Self::Version => vec![],
+            Self::Failover | Self::Integer | Self::Version | Self::Transaction => vec![],
         }
     }
 }

@@ -14,6 +14,7 @@ mod ring_change;
 mod show;
 pub mod text;
 mod tips;
+mod transaction;
 mod verdict;
 mod writer;
 

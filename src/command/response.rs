@@ -8,7 +8,7 @@ use crate::api::{
     StatsReport, StatusReport, WriteReport,
 };
 use crate::history::Verdict;
-use crate::types::{Key, Levels, Time};
+use crate::types::{Key, Levels, Time, Value};
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
 /// With `verbose`, the text has hashes, versions and epochs too.
@@ -26,8 +26,17 @@ pub enum Response {
     Removed { nodes: Vec<String>, pairs: Vec<PairReport>, notes: Vec<String>, took: Time },
     /// `repair`
     Repaired(RepairReport),
-    /// `explain`. `put` is the value, if the operation was a put.
-    Explained { key: Vec<u8>, put: Option<Vec<u8>>, explanation: Box<Explanation>, verbose: bool },
+    /// `explain` of the `operation` put, get, incr or commit. `put` is the value of a put. For a commit, `key` is the name
+    /// of the transaction.
+    Explained {
+        operation: &'static str,
+        key: Vec<u8>,
+        put: Option<Vec<u8>>,
+        explanation: Box<Explanation>,
+        verbose: bool,
+    },
+    /// `begin`, `switch`, `commit`, `abort`, or a command on keys in a transaction
+    Transaction(TransactionResponse),
     /// `put`
     Put(PutResponse),
     /// `get`. With `quiet` only the value is printed.
@@ -126,6 +135,29 @@ pub enum Response {
     Exit,
     /// Any response from nodes that run in real time. Its durations are wall-clock time.
     Live(Box<Response>),
+}
+
+/// The response of a command about the transaction `name`. `current` is the one that later commands belong to.
+#[derive(Debug)]
+pub enum TransactionResponse {
+    /// `begin`
+    Begun { name: String },
+    /// `switch`, with the names of all open transactions
+    Switched { name: Option<String>, open: Vec<String> },
+    /// A command on keys. If it `is_quiet`, only the values are printed.
+    Accessed { name: String, accesses: Vec<KeyAccess>, is_quiet: bool },
+    /// `commit`, with the numbers of keys that it has read and written
+    Committed { name: String, reads: usize, writes: usize, took: Time, current: Option<String> },
+    /// `abort`
+    Aborted { name: String, writes: usize, current: Option<String> },
+}
+
+/// A read of a transaction, or a write that waits for its commit.
+#[derive(Debug)]
+pub struct KeyAccess {
+    pub key: Vec<u8>,
+    pub value: Option<Value>,
+    pub is_write: bool,
 }
 
 /// The response of one put.

@@ -11,9 +11,9 @@ use crate::api::error::reword_for_plan;
 use crate::api::recording::{RecordedEvent, network_event};
 use crate::api::summary::stage_name;
 use crate::api::{
-    AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, Error, Inspection, KeyAction, KeyRequest,
-    NodeReport, OpReport, OperationCounts, Placement, ReplicaCopy, RingPlan, RingReport, Scanned, StatsReport,
-    StatusReport, StoredKeys,
+    AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, Error, Inspection, KeyRequest, NodeReport,
+    OpReport, OperationCounts, Placement, ReplicaCopy, RingPlan, RingReport, Scanned, StatsReport, StatusReport,
+    StoredKeys,
 };
 use crate::ring::Member;
 use crate::storage::StorageError;
@@ -93,16 +93,17 @@ impl Backend for StoreBackend {
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         let clock = MonotonicClock::start();
-        // The store consumes the request, and `on_put` needs the key afterwards.
-        let put = matches!(request.action, KeyAction::Put(_) | KeyAction::Change(_)).then(|| request.key.clone());
+        // The store consumes the request, and `on_put` needs the keys afterwards.
+        let put = request.put_keys();
         let mut reply = self.store.request(request)?;
-        if let Some(key) = put {
+        for key in put {
             (self.on_put)(&key);
         }
 
         match &mut reply {
             OpReport::Read(report) => report.took = clock.now(),
             OpReport::Written(report) => report.took = clock.now(),
+            OpReport::Committed(report) => report.took = clock.now(),
         }
         Ok(Some(reply))
     }

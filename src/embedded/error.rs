@@ -38,6 +38,8 @@ pub enum ErrorKind {
     NoQuorum,
     /// E202: fewer servers than the level needs have answered. A write may or may not take effect.
     Timeout,
+    /// E203: every attempt of a transaction has met a conflict.
+    Conflict,
     /// E301: another thread is adding or removing a server.
     ChangeInProgress,
     /// E302: the last server holds keys.
@@ -70,6 +72,7 @@ impl Error {
             ErrorCode::NotANumber => ErrorKind::NotANumber,
             ErrorCode::NoQuorum => ErrorKind::NoQuorum,
             ErrorCode::Timeout => ErrorKind::Timeout,
+            ErrorCode::Unavailable => ErrorKind::Conflict,
             ErrorCode::ChangeInProgress => ErrorKind::ChangeInProgress,
             ErrorCode::LastNode => ErrorKind::LastServer,
             ErrorCode::InUse => ErrorKind::InUse,
@@ -165,6 +168,15 @@ fn library_text(error: &ClusterError) -> Option<String> {
         ClusterError::ReadTimeout { needed, acks, missing } => format!(
             "the consistency level needs {needed} servers, {} answered{}; check the disk, then open the store again",
             acks.len(),
+            reasons(missing)
+        ),
+        ClusterError::NoMajority { of, needed, reachable, missing, is_disk_full } => format!(
+            "{of} needs {needed} servers, {reachable} can answer{}: nothing was changed; {}, then open the store again",
+            reasons(missing),
+            if *is_disk_full { "free some space" } else { "check the disk" }
+        ),
+        ClusterError::CommitUnknown { missing } => format!(
+            "the transaction may or may not have committed{}; check the disk, open the store again, then read its keys",
             reasons(missing)
         ),
         ClusterError::ChangeInProgress { percent } => format!(

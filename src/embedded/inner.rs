@@ -13,9 +13,9 @@ use crate::storage::StorageError;
 use crate::storage::directory::Directory;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::types::sync::Arc;
 use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::types::sync::process::OwnerProcess;
+use crate::types::sync::{Arc, RwLock};
 use crate::types::{Entry, Key, Level, LimitError, NodeId, Time, Value};
 
 /// The state behind a [`KeyValueStore`](super::KeyValueStore).
@@ -24,6 +24,8 @@ pub struct StoreInner {
     pub driver: InlineDriver,
     pub settings: StoreSettings,
     pub stripes: LockStripes,
+    /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them.
+    pub commits: RwLock<()>,
     pub ring_lock: RingLock,
     /// The files of all servers.
     pub disk: Arc<dyn Disk>,
@@ -51,6 +53,7 @@ impl StoreInner {
             levels: [settings.read_level, settings.write_level].map(|level| AtomicU8::new(level as u8)),
             settings,
             stripes: LockStripes::new(),
+            commits: RwLock::new(()),
             ring_lock: RingLock::default(),
             disk,
             directory,
@@ -153,6 +156,9 @@ impl StoreInner {
     pub fn found(&self, op: FinishedOp) -> Result<Option<Entry>, Error> {
         let op = planned(op, ReadOrWrite::Read)?;
         match op.take_outcome() {
+            Ok(Outcome::Found { entry: Some(entry), .. }) if entry.intent().is_some() => {
+                self.read_past_intent(op.key())
+            }
             Ok(Outcome::Found { entry, .. }) => Ok(entry),
             failed => Err(self.error(op, &failed, ReadOrWrite::Read)),
         }

@@ -122,7 +122,7 @@ fn try_lock(lock: &Mutex<()>) -> Option<MutexGuard<'_, ()>> {
 }
 
 thread_local! {
-    /// True while this thread runs the closure of an update, and so owns a stripe.
+    /// True while this thread runs the closure of an update or a transaction, and so may own stripes.
     static IS_UPDATING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -145,7 +145,7 @@ pub fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
 fn check_may_wait() {
     assert!(
         !IS_UPDATING.with(Cell::get),
-        "the closure of KeyValueStore::update must not write to a store or change its servers"
+        "the closure of KeyValueStore::update or transaction must not write to a store or change its servers"
     );
 }
 

@@ -4,7 +4,8 @@
 //! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's
 //! directory that this topology does not name is left over from a removal or from an unpublished join, and is moved
 //! aside. Then each server hands over what it no longer owns, and gets back what it has lost. After a crash the replicas
-//! are also made equal, because a write may have reached only some of them.
+//! are also made equal, because a write may have reached only some of them. Last, interrupted transactions are
+//! finished.
 
 use std::path::Path;
 
@@ -218,6 +219,8 @@ impl StoreInner {
             let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
             self.complete(&settled, repair, &mut |_, _| ())?;
         }
+
+        self.finish_transactions()?;
 
         if restored.is_empty() {
             return Ok(None);

@@ -9,7 +9,7 @@ use super::inner::{StoreInner, planned};
 use super::listing::{PAGE, StoreScan};
 use crate::api::error::outcome::ReadOrWrite;
 use crate::api::error::{DISK_FULL, disk_hint};
-use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, RequestOptions, WriteReport};
+use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::node::Replica;
 use crate::protocol::operation::Outcome;
 use crate::protocol::ring_change::TransferStats;
@@ -17,7 +17,9 @@ use crate::ring::topology::Topology;
 use crate::storage::StorageError;
 use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, RwLockReadGuard};
-use crate::types::{Entry, Key, KeyChange, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value};
+use crate::types::{
+    Entry, Key, KeyChange, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Transaction, Value,
+};
 
 /// Every batch shares the stripe of this token, so a thread that owns it shuts all batches out.
 const BATCHES: Token = Token(0);
@@ -71,6 +73,12 @@ impl KeyValueStore {
             KeyAction::Put(value) => Some(inner.check_value(&value)?),
             KeyAction::Delete => None,
             KeyAction::Change(change) => return inner.reported_change(key, &change, options).map(OpReport::Written),
+            KeyAction::Transaction(transaction) => {
+                inner.check_coordinator(&options)?;
+                let _alone = inner.stripes.own_each(transaction.keys().into_iter().map(Key::token).chain([BATCHES]));
+                let values = inner.commit(Arc::unwrap_or_clone(transaction)).map_err(reword_restart)?;
+                return Ok(OpReport::Committed(TransactionReport { values, took: Time(0) }));
+            }
         };
 
         // No batch may come between the read and the write of a delete, or between its own read and a put.
@@ -211,6 +219,11 @@ impl ExclusiveBatch<'_> {
         self.inner.put_all(puts, |op| self.inner.stored(op).map_err(reword_restart))
     }
 
+    /// Makes all writes of a transaction, or none.
+    pub fn commit(&self, transaction: Transaction) -> Result<(), Error> {
+        self.inner.commit(transaction).map(drop).map_err(reword_restart)
+    }
+
     /// Like [`ExclusiveBatch::read`], with the servers that answered.
     pub fn read_with_acks(&self, keys: &[Key]) -> Vec<Result<ReadReport, Error>> {
         self.inner.get_all(keys, |op| self.inner.read_report(op))
@@ -275,11 +288,14 @@ impl StoreInner {
     fn read_report(&self, op: FinishedOp) -> Result<ReadReport, Error> {
         let op = planned(op, ReadOrWrite::Read)?;
         match op.take_outcome() {
-            Ok(Outcome::Found { entry, acks, repaired }) => {
+            Ok(Outcome::Found { mut entry, acks, repaired }) => {
+                if entry.as_ref().is_some_and(|entry| entry.intent().is_some()) {
+                    entry = self.read_past_intent(op.key()).map_err(reword_restart)?;
+                }
                 let (replicas, needed) = self.quorum(op);
                 Ok(ReadReport {
                     key: op.key().bytes().to_vec(),
-                    version: entry.as_ref().map(Entry::id),
+                    version: entry.as_ref().and_then(Entry::written_at),
                     expires: entry.as_ref().and_then(|entry| entry.expires),
                     value: entry.filter(|entry| self.is_visible(entry)).and_then(|entry| entry.value),
                     replicas,
@@ -323,6 +339,7 @@ fn reword_restart(error: Error) -> Error {
         Error::WriteTimeout { missing, .. } if missing.iter().any(|(_, why)| why == DISK_FULL) => {
             format!("free some space, {restart}, then read the key, or write it again")
         }
+        Error::NoMajority { is_disk_full, .. } => disk_hint(*is_disk_full, true, restart),
         Error::Storage(StorageError::DiskFull { .. }) => format!("free some space, then {restart}"),
         Error::Storage(StorageError::FlushFailed { .. }) => format!("check the disk, then {restart}"),
         _ => return error,

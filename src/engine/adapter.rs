@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, Scanned};
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, Time, Value};
+use crate::types::{Key, Level, Levels, Time, Value, Version};
 
 /// One kind of store.
 pub trait Engine: Sync {
@@ -94,8 +94,10 @@ impl Request<'_> {
 /// The answer to a successful [`Request`].
 #[derive(Debug, Default)]
 pub struct Answer {
-    /// The value that a get has found.
+    /// The value that a get has found, or that a change has written.
     pub value: Option<Value>,
+    /// The version of that value, if the store has versions that a condition can name.
+    pub version: Option<Version>,
     /// True if a delete, or a put `only_if_absent`, has found a value.
     pub existed: bool,
     /// The replicas of the key.
@@ -356,6 +358,11 @@ impl PreferredNode {
         }
         result
     }
+}
+
+/// Returns E147 for a transaction, which no adapter runs.
+pub fn no_transactions() -> Error {
+    unsupported("kvsim runs no transactions on a real engine", "run kvsim in your shell for a simulated cluster")
 }
 
 /// Returns the group in which `leader` leads the other `members`, or none without a leader.

@@ -13,7 +13,6 @@ use super::local::LocalCluster;
 use super::process::KeyCleaner;
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl};
-use crate::api::backend::no_changes;
 use crate::api::workload::Workload;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
@@ -589,9 +588,6 @@ impl Backend for EngineCluster {
     type Job = Option<AdminResult>;
 
     fn start(&mut self, KeyRequest { mut key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
-        if let KeyAction::Change(_) = action {
-            return Err(no_changes("a real engine"));
-        }
         let endpoints = self.access.endpoints();
         let named = |label: String| {
             let known = || endpoints.iter().map(|node| node.name.clone()).collect();

@@ -15,11 +15,11 @@ use ureq::Agent;
 
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request, Retry, Site,
-    denied, error, no_response, one_group, refused, unconfirmed, unsupported,
+    denied, error, no_response, no_transactions, one_group, refused, unconfirmed, unsupported,
 };
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::remote::peer_config;
-use crate::types::{Level, Levels};
+use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;
 
@@ -125,13 +125,66 @@ struct EtcdClient {
     preferred: PreferredNode,
 }
 
+impl EtcdClient {
+    /// Sends the `body` of a request. Returns the reply, and an answer that only names the nodes.
+    fn send(&mut self, request: &Request, path: &str, body: &Json, is_write: bool) -> Result<(Json, Answer), Error> {
+        let access = Arc::clone(&self.gateway.access);
+        let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
+            Ok((node.name.clone(), self.gateway.post(node, path, body, is_write)?))
+        })?;
+        let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
+        let needed = Level::Quorum.need(replicas.len());
+        Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
+    }
+
+    /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.
+    fn change(&mut self, request: &Request, change: &KeyChange) -> Result<Answer, Error> {
+        let key = encoded(request.key.bytes());
+        for _ in 0..MAX_ATTEMPTS {
+            let (read, _) = self.send(request, "kv/range", &json!({ "key": key }), false)?;
+            let old = found_in(&read).map(|(value, version)| Entry::new(Some(value), version, None));
+            let applied = change.apply(old.as_ref(), Time(0), None);
+            let (value, _) = applied.map_err(|reason| Error::unchanged(request.key, reason))?;
+
+            // A missing key has the revision 0.
+            let revision = old.as_ref().map_or(0, |old| old.version.time.0).to_string();
+            let is_unchanged = json!({ "key": key, "target": "MOD", "mod_revision": revision });
+            let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
+            let write = match &value {
+                Some(value) => {
+                    json!({ "request_put": { "key": key, "value": encoded(value), "ignore_lease": keeps_lease } })
+                }
+                None => json!({ "request_delete_range": { "key": key } }),
+            };
+            let body = json!({ "compare": [is_unchanged], "success": [write] });
+            let (reply, answer) = self.send(request, "kv/txn", &body, true)?;
+            if reply["succeeded"] == true {
+                let version = Some(version_of(&reply["header"]["revision"]));
+                return Ok(Answer { existed: old.is_some(), value, version, ..answer });
+            }
+        }
+        Err(Error::Contended { may_have_written: false })
+    }
+}
+
+/// Returns the first value in the reply to a range, with its version.
+fn found_in(reply: &Json) -> Found {
+    items(&reply["kvs"]).first().map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
+}
+
+/// Returns the version that stands for a revision: `7.0.0` for 7.
+fn version_of(revision: &Json) -> Version {
+    Version { time: Time(number(revision)), ..Version::ZERO }
+}
+
 impl Client for EtcdClient {
     fn call(&mut self, request: &Request) -> Result<Answer, Error> {
         let key = encoded(request.key.bytes());
         let is_serializable = !request.is_write() && request.level == Level::One;
         let (path, body) = match request.action {
             KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
-            KeyAction::Change(_) => unreachable!("the cluster refuses a change"),
+            KeyAction::Change(change) => return self.change(request, change),
+            KeyAction::Transaction(_) => return Err(no_transactions()),
             KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
             KeyAction::Put(value) if request.only_if_absent => {
                 let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });
@@ -141,17 +194,14 @@ impl Client for EtcdClient {
             KeyAction::Put(value) => ("kv/put", json!({ "key": key, "value": encoded(value) })),
         };
 
-        let access = Arc::clone(&self.gateway.access);
-        let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
-            Ok((node.name.clone(), self.gateway.post(node, path, &body, request.is_write())?))
-        })?;
-        let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();
+        let (reply, answer) = self.send(request, path, &body, request.is_write())?;
+        let (value, version) = found_in(&reply).unzip();
         Ok(Answer {
-            value: items(&reply["kvs"]).first().map(|found| decoded(&found["value"]).into()),
+            value,
+            version,
             existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
-            needed: if is_serializable { 1 } else { Level::Quorum.need(replicas.len()) },
-            acks: vec![node],
-            replicas,
+            needed: if is_serializable { 1 } else { answer.needed },
+            ..answer
         })
     }
 
@@ -291,6 +341,8 @@ fn items(field: &Json) -> &[Json] {
     field.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// The most times that a change starts over, while other clients write its key.
+const MAX_ATTEMPTS: usize = 100;
 const LOGIN: &str = "auth/authenticate";
 const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;

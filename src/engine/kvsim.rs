@@ -12,11 +12,12 @@ use ureq::Agent;
 
 use super::adapter::{
     Access, Answer, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, PreferredNode, Request, Retry, Site,
-    no_response, one_group, refused,
+    no_response, no_transactions, one_group, refused,
 };
 use crate::api::{Backend, ClusterSettings, Error, KeyAction, Scanned};
 use crate::remote::{
-    ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, labels_in, peer_agent, sender_name,
+    ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, labels_in, parse_version, peer_agent,
+    send_change, sender_name,
 };
 use crate::types::{Key, Level, Levels};
 
@@ -77,26 +78,34 @@ struct KvsimClient {
 
 impl Client for KvsimClient {
     fn call(&mut self, request: &Request) -> Result<Answer, Error> {
-        let (method, body) = match request.action {
-            KeyAction::Get => ("GET", Vec::new()),
-            KeyAction::Put(value) => ("PUT", value.to_vec()),
-            KeyAction::Delete => ("DELETE", Vec::new()),
-            KeyAction::Change(_) => unreachable!("the cluster refuses a change"),
-        };
-        let http = NodeRequest::for_key(method, request.key, body, request.level, self.access.timeout, request.ttl);
-        self.preferred.send(&self.access, request.via.as_ref(), |node| {
-            let response = send(&self.agent, node, &http)?;
-            let is_absent = !request.is_write() && response.status == 404 && !response.has_code();
-            if !response.is_success() && !is_absent {
-                return Err(response.error());
-            }
-            Ok(Answer {
-                existed: method == "DELETE" && response.json()["existed"] != false,
-                replicas: labels_in(response.header("kvsim-replicas")),
-                acks: labels_in(response.header("kvsim-acks")),
-                needed: response.header("kvsim-needed").parse().unwrap_or_default(),
-                value: (!request.is_write() && !is_absent).then(|| response.body.into()),
+        let timeout = self.access.timeout;
+        let mut send = |http: &NodeRequest| {
+            self.preferred.send(&self.access, request.via.as_ref(), |node| {
+                let response = send(&self.agent, node, http)?;
+                // The next request goes to another node after an error, but not after an answer about the key.
+                if response.status < 500 { Ok(response) } else { Err(response.error()) }
             })
+        };
+        let plain = |method, body| NodeRequest::for_key(method, request.key, body, request.level, timeout, request.ttl);
+        let (response, value) = match request.action {
+            KeyAction::Get => {
+                let response = send(&plain("GET", Vec::new()))?;
+                let value = response.found()?.map(|(value, _)| value);
+                (response, value)
+            }
+            KeyAction::Put(value) => (send(&plain("PUT", value.to_vec()))?.into_success()?, None),
+            KeyAction::Delete => (send(&plain("DELETE", Vec::new()))?.into_success()?, None),
+            KeyAction::Change(change) => send_change(request.key, change, (request.level, timeout, request.ttl), send)?,
+            KeyAction::Transaction(_) => return Err(no_transactions()),
+        };
+        Ok(Answer {
+            // Only the response to a delete has this field.
+            existed: request.is_write() && response.json()["existed"] == true,
+            replicas: labels_in(response.header("kvsim-replicas")),
+            acks: labels_in(response.header("kvsim-acks")),
+            needed: response.header("kvsim-needed").parse().unwrap_or_default(),
+            version: parse_version(response.header("etag")),
+            value,
         })
     }
 

@@ -53,7 +53,7 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
         }
     }
 
-    let Answer { value, existed, replicas, acks, needed } = answer;
+    let Answer { value, version, existed, replicas, acks, needed } = answer;
     Ok(if request.is_write() {
         OpReport::Written(WriteReport {
             replicas,
@@ -61,11 +61,12 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
             needed,
             existed,
             took,
-            ..WriteReport::new(request.key, Version::ZERO)
+            value,
+            ..WriteReport::new(request.key, version.unwrap_or(Version::ZERO))
         })
     } else {
         let key = request.key.bytes().to_vec();
-        OpReport::Read(ReadReport { key, value, replicas, acks, needed, took, ..ReadReport::default() })
+        OpReport::Read(ReadReport { key, value, version, replicas, acks, needed, took, ..ReadReport::default() })
     })
 }
 

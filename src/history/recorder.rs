@@ -21,7 +21,8 @@ pub struct HistoryRecorder {
     clients: u64,
     /// The keys of the operations, which share them. That makes a pass over a long history much faster.
     keys: HashSet<Value>,
-    /// The keys with a write that a history cannot express: a TTL, an increment, or a condition on no value.
+    /// The keys with a write that a history cannot express: a TTL, an increment, a transaction, or a condition on no
+    /// value.
     inexpressible: BTreeSet<Value>,
     /// The bytes of memory that the operations take, and that they may take.
     bytes: usize,
@@ -60,6 +61,14 @@ impl HistoryRecorder {
         if self.is_full() {
             return None;
         }
+        if let KeyAction::Transaction(transaction) = action {
+            for key in transaction.writes.keys() {
+                if self.inexpressible.insert(key.bytes().into()) {
+                    self.bytes += size_of::<Value>() + key.bytes().len();
+                }
+            }
+            return None;
+        }
         let key = self.keys.get(key.bytes()).cloned().unwrap_or_else(|| {
             let new = Value::from(key.bytes());
             self.bytes += size_of::<Value>() + new.len();
@@ -83,7 +92,7 @@ impl HistoryRecorder {
             KeyAction::Change(KeyChange::Write { value, condition: Condition::Value(expected) }) => {
                 self.compare_and_set(Some(expected), value)
             }
-            KeyAction::Change(_) => {
+            KeyAction::Change(_) | KeyAction::Transaction(_) => {
                 self.inexpressible.insert(key.clone());
                 Action::Write(None)
             }

@@ -144,6 +144,7 @@ impl Node {
         let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
         self.update_claim();
+        self.schedule_sweep(now);
         self.emit(NodeEvent::Maintained(is_done));
     }
 }

@@ -9,8 +9,10 @@ use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{Effect, Goal, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
-use crate::types::{Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Value, Version};
+use crate::types::sync::Arc;
+use crate::types::{Entry, Epoch, Key, KeyChange, Level, NodeId, Replicas, Time, Transaction, Value, Version};
 
 /// A client's request to a node.
 #[derive(Clone, Debug)]
@@ -34,6 +36,24 @@ pub enum ClientOp {
     Delete,
     /// Runs an update, at a majority whatever the level. A value that it writes `expires` as for a put.
     Change { change: KeyChange, expires: Option<Time> },
+    /// Runs a transaction, at a majority whatever the level. The request's key is not used.
+    Transaction(Arc<Transaction>),
+}
+
+impl ClientOp {
+    /// Returns `true` unless it only reads.
+    pub fn is_write(&self) -> bool {
+        match self {
+            ClientOp::Get => false,
+            ClientOp::Transaction(transaction) => !transaction.writes.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// Returns the time that it may take, if a request for one key may take `timeout`.
+    pub fn timeout(&self, timeout: Time) -> Time {
+        if let ClientOp::Transaction(transaction) = self { transaction.timeout(timeout) } else { timeout }
+    }
 }
 
 /// The answer to a [`ClientRequest`].
@@ -84,11 +104,22 @@ impl PlanSummary {
     }
 }
 
+/// The receiver of a task's result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TaskOwner {
+    Client,
+    /// The client of a delete whose read has found a value.
+    ClientOfExisting,
+    /// The procedure of the task's operation, which knows the step by this number.
+    Step(usize),
+}
+
 /// The coordinator's record of one running operation. The fields that it shares with [`ClientAnswer`] end up there.
 #[derive(Debug)]
 pub struct Task {
     pub(super) id: TaskId,
     operation: OperationId,
+    owner: TaskOwner,
     pub(super) request: ClientRequest,
     pub(super) is_update: bool,
     written: Option<Entry>,
@@ -120,7 +151,7 @@ impl Task {
         self.written.as_ref().map(|entry| (self.key(), entry.version))
     }
 
-    /// Returns `true` if the client has its answer.
+    /// Returns `true` if the task has its result.
     pub fn is_answered(&self) -> bool {
         self.is_answered
     }
@@ -141,8 +172,8 @@ impl Task {
         outcome: Result<Outcome, Unavailable>,
         effect: Option<Effect>,
         versions_seen: usize,
-    ) -> NodeOutput {
-        NodeOutput::Answer(Box::new(ClientAnswer {
+    ) -> Box<ClientAnswer> {
+        Box::new(ClientAnswer {
             operation: self.operation,
             outcome,
             key: self.request.key.clone(),
@@ -156,15 +187,20 @@ impl Task {
             confirmed: self.confirmed,
             hinted: self.hinted,
             versions_seen,
-        }))
+        })
     }
 }
 
 impl Node {
-    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] follows.
+    /// Starts a client's request. Exactly one [`NodeOutput::Answer`] or [`NodeOutput::Conclusion`] follows.
     pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
         self.watch_clock(now);
-        self.start_task(now, operation, request, false);
+        match &request.op {
+            ClientOp::Transaction(transaction) => {
+                self.start_transaction(now, operation, Arc::clone(transaction), &request);
+            }
+            _ => self.start_task(now, operation, request, TaskOwner::Client, None),
+        }
     }
 
     /// Returns the running tasks, the oldest first.
@@ -179,14 +215,23 @@ impl Node {
         (*run == self.run && *attempt == task.attempt).then_some(task)
     }
 
-    fn start_task(&mut self, now: &Now, operation: OperationId, request: ClientRequest, existed: bool) {
+    /// Starts a task. With a `goal` it is an update, whatever its request says.
+    pub(super) fn start_task(
+        &mut self,
+        now: &Now,
+        operation: OperationId,
+        request: ClientRequest,
+        owner: TaskOwner,
+        goal: Option<Goal>,
+    ) {
         let mut task = Box::new(Task {
             id: TaskId(self.next_task),
             operation,
+            owner,
             request,
             is_update: false,
             written: None,
-            existed,
+            existed: owner == TaskOwner::ClientOfExisting,
             planned: PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE },
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
@@ -196,13 +241,17 @@ impl Node {
             wake_at: Time::NEVER,
         });
 
-        match self.plan(now, &mut task) {
+        let planned = match goal {
+            Some(goal) => self.plan_update(&mut task, goal).map(Box::new),
+            None => self.plan(now, &mut task),
+        };
+        match planned {
             Ok(mut operation) => {
                 self.next_task += 1;
                 operation.heed_ballots();
                 self.drive(now, task, operation);
             }
-            Err(unavailable) => self.outputs.push(task.answer(Err(unavailable), None, 0)),
+            Err(unavailable) => self.deliver(now, task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO),
         }
     }
 
@@ -274,7 +323,12 @@ impl Node {
     fn note_entry(&mut self, task: &mut Task, entry: Entry) {
         if self.is_observed {
             self.emit(NodeEvent::Versioned {
-                operation: task.operation,
+                // The entry of a step is not the one that the client has asked for.
+                operation: if matches!(task.owner, TaskOwner::Step(_)) {
+                    OperationId::BACKGROUND
+                } else {
+                    task.operation
+                },
                 key: task.key().clone(),
                 entry: entry.clone(),
                 replicas: task.planned.all_replicas,
@@ -382,7 +436,7 @@ impl Node {
         self.drive(now, task, operation);
     }
 
-    /// Answers the client; or, after the read of a delete, starts to write its tombstone.
+    /// Passes a task's result on; or unblocks its request; or, after the read of a delete, starts to write its tombstone.
     fn on_outcome(&mut self, now: &Now, task: &mut Task, mut outcome: Outcome, operation: &Operation) {
         task.is_answered = true;
         if task.is_update {
@@ -402,14 +456,45 @@ impl Node {
             }
         }
 
+        // A read below a majority promises no order, so it returns the old value.
+        if let Outcome::Found { entry: Some(entry), .. } = &outcome
+            && let Some(intent) = entry.intent()
+            && task.owner == TaskOwner::Client
+            && 2 * usize::from(task.planned.needed) > task.planned.replicas.len()
+        {
+            return self.unblock(now, task.operation, task.request.clone(), intent.transaction);
+        }
+
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
             let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.shared).is_some());
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
             // The new task answers the client. It keeps the request's level and deadline.
-            self.start_task(now, task.operation, tombstone, existed);
-            return;
+            let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };
+            return self.start_task(now, task.operation, tombstone, owner, None);
         }
-        self.outputs.push(task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen()));
+        let answer = task.answer(Ok(outcome), operation.effect().cloned(), operation.versions_seen());
+        self.deliver(now, task.owner, answer, operation.floor());
+    }
+
+    /// Gives a task's answer to its owner. `floor` is that of a get that has found nothing.
+    fn deliver(&mut self, now: &Now, owner: TaskOwner, answer: Box<ClientAnswer>, floor: Version) {
+        let TaskOwner::Step(number) = owner else { return self.outputs.push(NodeOutput::Answer(answer)) };
+        let or_missing = |entry: &Option<Entry>| entry.clone().unwrap_or(Entry::new(None, floor, None));
+        let result = match &answer.outcome {
+            Ok(Outcome::Found { entry, .. }) => Ok(StepSuccess { entry: or_missing(entry), has_written: false }),
+            Ok(Outcome::Stored { .. }) => {
+                let has_written = !matches!(answer.effect, Some(Effect::Unchanged(_)));
+                Ok(StepSuccess { entry: or_missing(&answer.written), has_written })
+            }
+            outcome => Err(Box::new(StepFailure { key: answer.key.clone(), outcome: outcome.clone() })),
+        };
+
+        let operation = answer.operation;
+        let is_new_value = answer.written.as_ref().is_some_and(|entry| entry.id() == entry.version);
+        if self.is_observed && result.is_ok() && is_new_value && !answer.key.is_hidden() {
+            self.emit(NodeEvent::Applied(answer));
+        }
+        self.on_step_result(now, operation, number, result);
     }
 
     /// Continues an operation under this node's topology.

@@ -362,8 +362,8 @@ impl Replica {
     /// Returns a tombstone in place of a value from before the last clear that an update has stored again above it.
     #[inline]
     fn as_cleared(&self, entry: &Entry) -> Option<Entry> {
-        let is_cleared = entry.lineage.is_some() && entry.id() <= self.topology.load().record().cleared_before;
-        is_cleared.then(|| entry.without_value())
+        entry.lineage.as_ref()?;
+        entry.after_clear(self.topology.load().record().cleared_before)
     }
 
     /// Raises the epoch to that of `topology`, unless it is there already. The caller syncs.

@@ -150,6 +150,7 @@ impl Net {
                             self.answers.insert(answer.operation, answer.outcome);
                             continue;
                         }
+                        NodeOutput::Conclusion(..) => unreachable!("these tests run no transactions"),
                         NodeOutput::Event(event) => {
                             if let NodeEvent::Agent(AgentEvent::ChangeEnded { ended, .. }) = event {
                                 self.ended.push(ended);

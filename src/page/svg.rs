@@ -4,7 +4,7 @@ mod history;
 mod plots;
 pub(super) mod ring;
 
-use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::numbers::timespan;
 use crate::command::render::{is_same_loss, participants};
 use crate::types::{Time, escape};
@@ -13,7 +13,7 @@ pub use plots::{findings, plot};
 pub use ring::file::{last_movement, ring};
 
 /// Draws the messages of a get, or of a put of that value. Time runs downwards, one row for each moment.
-pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
+pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let nodes = participants(trace);
     let messages = without_retries(&trace.messages);
     let answered = trace.started.plus(trace.took);
@@ -38,7 +38,7 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Strin
 
     let title = match put {
         Some(value) => format!("put {} = {}", short(key, 20), short(value, 20)),
-        None => format!("get {}", short(key, 40)),
+        None => format!("{operation} {}", short(key, 40)),
     };
     let mut svg = Svg::new(f64::max(820.0, 270.0 + 210.0 * nodes.len() as f64), bottom + 70.0, &title);
     svg.text((24.0, 36.0), "large", &title);
@@ -92,6 +92,10 @@ fn outcome(trace: &Explanation) -> String {
             let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| short(value, 20));
             let stale = if read.missed.is_some() { " (stale)" } else { "" };
             (format!("returns {value}{stale}"), &read.acks, &read.replicas, read.needed)
+        }
+        Ok(OpReport::Committed(_)) => return format!("committed after {took}"),
+        Err(error) if matches!(error.code(), ErrorCode::ConditionFailed | ErrorCode::NotANumber) => {
+            return format!("{} after {took}: nothing was changed", error.code());
         }
         Err(error) => return format!("{} after {took}: too few replicas answered", error.code()),
     };

@@ -49,24 +49,23 @@ impl Body {
     /// Returns the bytes of the keys and values in the message: see [`frame_bytes`](crate::types::Limits::frame_bytes).
     pub fn data_bytes(&self) -> usize {
         let of_key = |key: &Key| key.bytes().len();
-        let of_value = |entry: &Entry| entry.value.as_ref().map_or(0, |value| value.len());
         let of_versions = |versions: &[(Key, Version)]| versions.iter().map(|(key, _)| of_key(key)).sum::<usize>();
         match self {
-            Body::Request(Request::Put { key, entry, .. }) => of_key(key) + of_value(entry),
+            Body::Request(Request::Put { key, entry, .. }) => of_key(key) + entry.data_bytes(),
             Body::Request(Request::Get { key, .. } | Request::Version { key, .. } | Request::Prepare { key, .. }) => {
                 of_key(key)
             }
             Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
             Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
             Body::Request(Request::Absorb { entries, .. }) | Body::Answer(Ok(Reply::Page { entries, .. })) => {
-                entries.iter().map(|(key, entry)| of_key(key) + of_value(entry)).sum()
+                entries.iter().map(|(key, entry)| of_key(key) + entry.data_bytes()).sum()
             }
             Body::Request(Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. })
             | Body::Answer(Ok(Reply::Versions { versions, .. })) => of_versions(versions),
             Body::Answer(Ok(Reply::Missing { keys, deleted })) => {
                 keys.iter().map(of_key).sum::<usize>() + of_versions(deleted)
             }
-            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map_or(0, of_value),
+            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map_or(0, Entry::data_bytes),
             _ => 0,
         }
     }
@@ -114,6 +113,11 @@ impl RequestId {
 /// The unique number of a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct OperationId(pub u64);
+
+impl OperationId {
+    /// Stands for work that no client has asked for.
+    pub const BACKGROUND: OperationId = OperationId(1 << 63);
+}
 
 /// The number of one put or get at its coordinator. A delete has two: it reads, then writes a tombstone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

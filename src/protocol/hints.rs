@@ -100,7 +100,7 @@ pub struct Hint {
 impl Hint {
     /// Returns the size of its key and value.
     fn bytes(&self) -> usize {
-        self.key.bytes().len() + self.entry.value.as_ref().map_or(0, |value| value.len())
+        self.key.bytes().len() + self.entry.data_bytes()
     }
 }
 

@@ -7,16 +7,15 @@ use serde_json::Value as Json;
 
 use super::routing_table::cluster_of;
 use super::{LiveClient, NodeAddr};
-use crate::api::backend::no_changes;
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
     LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeStatus,
-    NodeViews, OpReport, OperationCounts, Placement, ReplicaCopy, RingReport, Scanned, StatsReport, StatusReport,
-    StoredKeys, VoterReport,
+    NodeViews, OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport,
+    Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 use crate::storage::directory::node_uid;
-use crate::types::{Epoch, Key, Levels, NodeId};
+use crate::types::{Epoch, Key, Level, Levels, NodeId};
 
 impl Backend for LiveClient {
     type Pending = Option<OpReport>;
@@ -24,10 +23,11 @@ impl Backend for LiveClient {
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
         Ok(Some(match action {
-            KeyAction::Get => OpReport::Read(self.get(key.bytes(), &options)?),
-            KeyAction::Put(value) => OpReport::Written(self.write(key.bytes(), Some(&value), &options)?),
-            KeyAction::Delete => OpReport::Written(self.write(key.bytes(), None, &options)?),
-            KeyAction::Change(_) => return Err(no_changes("kvsim client")),
+            KeyAction::Get => OpReport::Read(self.get(&key, &options)?),
+            KeyAction::Put(value) => OpReport::Written(self.write(&key, Some(&value), &options)?),
+            KeyAction::Delete => OpReport::Written(self.write(&key, None, &options)?),
+            KeyAction::Change(change) => OpReport::Written(self.change(&key, &change, &options)?),
+            KeyAction::Transaction(transaction) => OpReport::Committed(self.commit(&key, &transaction, &options)?),
         }))
     }
 
@@ -36,12 +36,27 @@ impl Backend for LiveClient {
     }
 
     fn scan(&mut self) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
-        let found = self.list(None)?.visible();
+        let mut merged = self.list(None)?;
+        let with_intents = std::mem::take(&mut merged.with_intents);
+        merged.keys.retain(|key| !with_intents.contains(key));
+        for key in with_intents {
+            let options = RequestOptions { level: Some(Level::Quorum), ..RequestOptions::default() };
+            if self.call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?.into_read().value.is_some()
+            {
+                merged.keys.push(key);
+            }
+        }
+        let found = merged.visible();
         Ok(Scanned { found, skipped: self.unlisted.clone() })
     }
 
     fn must_stop(&mut self) -> bool {
         self.http.is_interrupted()
+    }
+
+    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
+        self.check_is_cluster("a transaction")?;
+        Ok(&mut self.transactions)
     }
 
     fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
@@ -244,15 +259,6 @@ impl NodeViews for LiveClient {
 }
 
 impl LiveClient {
-    /// Refuses `what` if the peers are those of `--static`, which have no leader and no gossip.
-    fn check_is_cluster(&self, what: &'static str) -> Result<(), Error> {
-        if self.flags.is_static {
-            let instead = "start the nodes with --join, and the client without --static";
-            return Err(Error::Unsupported { what, on: "peers that do not know each other", instead });
-        }
-        Ok(())
-    }
-
     /// Lists the keys of the nodes that answer, and counts their copies. Takes O(keys).
     pub(super) fn stored_keys(&mut self) -> Result<StoredKeys, Error> {
         let merged = self.list(None)?;

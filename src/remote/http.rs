@@ -28,17 +28,24 @@ pub struct NodeRequest {
     pub method: &'static str,
     pub path: String,
     pub body: Vec<u8>,
+    /// The name and the value of a header field with a condition.
+    pub condition: Option<(&'static str, String)>,
+    /// False if sending it twice could take effect twice, or report a condition that the first has changed.
+    pub is_repeatable: bool,
 }
 
 impl NodeRequest {
     /// Returns a request without a body.
     pub fn new(method: &'static str, path: &str) -> NodeRequest {
-        NodeRequest { method, path: path.to_owned(), body: Vec::new() }
+        NodeRequest { method, path: path.to_owned(), body: Vec::new(), condition: None, is_repeatable: true }
     }
 
     /// Sends the request for `node` to `address`, and blocks until the response is there.
     pub fn send(&self, agent: &Agent, address: &str, node: Option<Identity>) -> Result<NodeResponse, ureq::Error> {
         let mut request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
+        if let Some((name, value)) = &self.condition {
+            request = request.header(*name, value);
+        }
         if let Some(node) = node {
             for (name, value) in node.headers() {
                 request = request.header(name, value);
@@ -188,9 +195,11 @@ impl HttpClient {
 fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
     use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
     let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
-    let response = match send(agent) {
+    // A kept connection may have been closed, and its error would not tell whether the request has arrived.
+    let first = if request.is_repeatable { send(agent) } else { send(&new_agent()) };
+    let response = match first {
         // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
-        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => {
+        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused && request.is_repeatable => {
             let retried = send(&new_agent());
             // The node may have carried out the first request, and died before it answered.
             if request.method != "GET" && !retried.as_ref().is_ok_and(|response| response.is_from(node.identity)) {

@@ -1,6 +1,6 @@
 //! Lists the keys of the nodes, page by page, and merges the listings with a [`MergedScan`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
@@ -20,6 +20,8 @@ pub struct MergedKeys {
     pub keys: Vec<Key>,
     /// The number of keys with a value in each node's table.
     pub copies: BTreeMap<String, u64>,
+    /// The keys that have an intent on any node. Only a get can tell whether they have a value.
+    pub with_intents: BTreeSet<Key>,
 }
 
 impl MergedKeys {
@@ -27,15 +29,17 @@ impl MergedKeys {
     fn of(listings: BTreeMap<&str, Vec<KeyListing>>) -> MergedKeys {
         let mut copies = BTreeMap::new();
         let mut pages = Vec::new();
+        let mut with_intents = BTreeSet::new();
         for (label, mut listing) in listings {
             // The merge depends on the order, so it is not taken on trust from another process.
             listing.sort_unstable();
             let values = listing.iter().filter(|listed| listed.visible).count();
             copies.insert(label.to_owned(), values as u64);
+            with_intents.extend(listing.iter().filter(|listed| listed.has_intent).map(|listed| listed.key.clone()));
             pages.push(listing);
         }
         let visible = MergedScan::of_pages(pages).filter(|newest| newest.visible);
-        MergedKeys { keys: visible.map(|newest| newest.key).collect(), copies }
+        MergedKeys { keys: visible.map(|newest| newest.key).collect(), copies, with_intents }
     }
 
     /// Returns the keys with a value, in byte order.
@@ -100,7 +104,13 @@ impl LiveClient {
 fn parse_listing(item: &Json) -> Option<KeyListing> {
     let key = Key::new(bytes(item, "key")?).ok()?;
     let version = parse_version(item["version"].as_str()?)?;
-    Some(KeyListing { key, version, visible: item["value"] == true, expires: false })
+    Some(KeyListing {
+        key,
+        version,
+        visible: item["value"] == true,
+        expires: false,
+        has_intent: item["intent"] == true,
+    })
 }
 
 /// Returns a field of bytes. It is text, or in base64 under another name if the bytes are not UTF-8.
@@ -121,7 +131,7 @@ mod tests {
     fn newest_version_decides_visibility() {
         let listed = |key: &str, time, visible| {
             let version = Version { time: Time(time), ..Version::ZERO };
-            KeyListing { key: Key::new(key).unwrap(), version, visible, expires: false }
+            KeyListing { key: Key::new(key).unwrap(), version, visible, expires: false, has_intent: false }
         };
         // Either a or c lists its keys in the wrong order.
         let merged = MergedKeys::of(BTreeMap::from([

@@ -3,9 +3,12 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::http::{NoResponse, NodeRequest, NodeResponse};
+use super::transaction::{decode_response, encode_request};
 use super::{LiveClient, NodeAddr, not_static};
-use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, WriteReport};
-use crate::types::{Key, Level, Time, Version};
+use crate::api::{Error, ErrorCode, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use crate::types::{
+    Condition, Found, Key, KeyChange, Level, MAX_VALUE_CAP, Time, Transaction, Unchanged, Value, Version,
+};
 
 impl NodeRequest {
     /// Returns a request for a key. The node waits for the replicas up to `timeout`.
@@ -19,29 +22,98 @@ impl NodeRequest {
     ) -> Self {
         let ttl = ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
         let options = format!("consistency={}&timeout={}us{ttl}", level.name(), timeout.0);
-        NodeRequest { method, path: format!("/kv/{}?{options}", percent_encoded(key.bytes())), body }
+        NodeRequest { body, ..NodeRequest::new(method, &format!("/kv/{}?{options}", percent_encoded(key.bytes()))) }
+    }
+}
+
+/// Carries out a change by HTTP. Returns the successful response, and the value that was written.
+///
+/// A condition on a value takes two requests: a get, and a write on the condition that its version is unchanged.
+pub fn send_change(
+    key: &Key,
+    change: &KeyChange,
+    (level, timeout, ttl): (Level, Time, Option<Time>),
+    mut send: impl FnMut(&NodeRequest) -> Result<NodeResponse, Error>,
+) -> Result<(NodeResponse, Option<Value>), Error> {
+    let once = |method, body| NodeRequest {
+        is_repeatable: false,
+        ..NodeRequest::for_key(method, key, body, level, timeout, ttl)
+    };
+    let (value, condition) = match change {
+        KeyChange::Write { value, condition } => (value, condition),
+        KeyChange::Increment(by) => {
+            let mut request = once("POST", Vec::new());
+            request.path += &format!("&increment={by}");
+            let response = send(&request)?.into_success()?;
+            let sum = response.json()["value"].as_str().map(|sum| sum.as_bytes().into());
+            return Ok((response, sum));
+        }
+    };
+
+    let mut write = value.as_ref().map_or_else(|| once("DELETE", Vec::new()), |value| once("PUT", value.to_vec()));
+    for _ in 0..MAX_COMPARISONS {
+        write.condition = Some(match condition {
+            Condition::Absent => ("if-none-match", "*".to_owned()),
+            Condition::Present => ("if-match", "*".to_owned()),
+            Condition::Version(version) => ("if-match", format!("\"{version}\"")),
+            Condition::Value(_) => {
+                let found =
+                    send(&NodeRequest::for_key("GET", key, Vec::new(), Level::Quorum, timeout, None))?.found()?;
+                match found {
+                    Some((_, version)) if condition.holds(found.as_ref()) => ("if-match", format!("\"{version}\"")),
+                    found => return Err(Error::unchanged(key, Unchanged::Condition(found))),
+                }
+            }
+        });
+        let response = send(&write)?;
+        // The key may have been written again with the same value.
+        if response.status != 412 || !matches!(condition, Condition::Value(_)) {
+            return Ok((response.into_success()?, value.clone()));
+        }
+    }
+    Err(Error::Contended { may_have_written: false })
+}
+
+/// The most times that a condition on a value is checked, while other clients go on writing that value.
+const MAX_COMPARISONS: usize = 16;
+
+impl NodeResponse {
+    /// Returns the response if it is successful, or else its error.
+    pub fn into_success(self) -> Result<NodeResponse, Error> {
+        if self.is_success() { Ok(self) } else { Err(self.error()) }
+    }
+
+    /// Returns the value and the version in the response to a get.
+    pub fn found(&self) -> Result<Found, Error> {
+        // A 404 with an error code is a failure. Without one it means that the key has no value.
+        if self.status == 404 && !self.has_code() {
+            return Ok(None);
+        }
+        if !self.is_success() {
+            return Err(self.error());
+        }
+        Ok(Some((self.body[..].into(), parse_version(self.header("etag")).unwrap_or(Version::ZERO))))
     }
 }
 
 impl LiveClient {
-    pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
-        let (node, response, took) = self.send_for_key("GET", &Key::new(key)?, Vec::new(), options)?;
-        // A 404 with an error code is a failure. Without one it means that the key has no value.
-        let is_absent = response.status == 404 && !response.has_code();
-        if !response.is_success() && !is_absent {
-            return Err(response.error());
-        }
+    pub(super) fn get(&mut self, key: &Key, options: &RequestOptions) -> Result<ReadReport, Error> {
+        let started = self.http.now();
+        let level = options.level.unwrap_or(self.config.levels.read);
+        let request = NodeRequest::for_key("GET", key, Vec::new(), level, self.config.timeout, None);
+        let (node, response) = self.send(key, &request, options, self.config.timeout)?;
+        let (value, version) = response.found()?.unzip();
 
-        let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
-        let version = parse_version(response.header("etag"));
-        let value = if is_absent { None } else { Some(response.body.into()) };
-        Ok(ReadReport { key: key.to_vec(), version, value, replicas, acks, needed, took, ..ReadReport::default() })
+        let (replicas, acks, needed) = self.quorum_info(key, &node, &response);
+        let took = self.http.now().since(started);
+        let key = key.bytes().to_vec();
+        Ok(ReadReport { key, version, value, replicas, acks, needed, took, ..ReadReport::default() })
     }
 
     /// Puts a value, or deletes the key if there is none.
     pub(super) fn write(
         &mut self,
-        key: &[u8],
+        key: &Key,
         value: Option<&[u8]>,
         options: &RequestOptions,
     ) -> Result<WriteReport, Error> {
@@ -49,46 +121,81 @@ impl LiveClient {
             Some(value) => ("PUT", value.to_vec()),
             None => ("DELETE", Vec::new()),
         };
-        let (node, response, took) = self.send_for_key(method, &Key::new(key)?, body, options)?;
-        if !response.is_success() {
-            return Err(response.error());
-        }
+        let started = self.http.now();
+        let level = options.level.unwrap_or(self.config.levels.write);
+        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
+        let (node, response) = self.send(key, &request, options, self.config.timeout)?;
+        Ok(self.write_report(key, &node, &response.into_success()?, started))
+    }
 
+    pub(super) fn change(
+        &mut self,
+        key: &Key,
+        change: &KeyChange,
+        options: &RequestOptions,
+    ) -> Result<WriteReport, Error> {
+        let started = self.http.now();
+        let timeout = self.config.timeout;
+        let settings = (options.level.unwrap_or(self.config.levels.write), timeout, options.ttl);
+        let mut last = None;
+        let (response, value) = send_change(key, change, settings, |request| {
+            let (node, response) = self.send(key, request, options, timeout)?;
+            last = Some(node);
+            Ok(response)
+        })?;
+        Ok(WriteReport { value, ..self.write_report(key, &last.ok_or(Error::NoNodes)?, &response, started) })
+    }
+
+    /// Commits a transaction through a replica of `key`.
+    pub(super) fn commit(
+        &mut self,
+        key: &Key,
+        transaction: &Transaction,
+        options: &RequestOptions,
+    ) -> Result<TransactionReport, Error> {
+        self.check_is_cluster("a transaction")?;
+        transaction.check_limits(MAX_VALUE_CAP)?;
+        let started = self.http.now();
+        let level = options.level.unwrap_or(self.config.levels.write);
+        let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.0);
+        let is_repeatable = transaction.writes.is_empty();
+        let request =
+            NodeRequest { body: encode_request(transaction), is_repeatable, ..NodeRequest::new("POST", &path) };
+
+        let (node, response) = match self.send(key, &request, options, transaction.timeout(self.config.timeout)) {
+            Err(Error::WriteUnanswered { asked }) => {
+                let unknown = Error::CommitUnknown { missing: Vec::new() };
+                return Err(Error::Relayed(unknown.diagnostic().context(asked)));
+            }
+            sent => sent?,
+        };
+        let unreadable = || Error::CommitUnknown { missing: vec![(node.label, "its answer is malformed".into())] };
+        let values = decode_response(&response.into_success()?.body).ok_or_else(unreadable)?;
+        Ok(TransactionReport { values, took: self.http.now().since(started) })
+    }
+
+    fn write_report(&mut self, key: &Key, node: &NodeAddr, response: &NodeResponse, started: Time) -> WriteReport {
         let version = parse_version(response.header("etag")).unwrap_or(Version::ZERO);
-        let (replicas, acks, needed) = self.quorum_info(&Key::new(key)?, &node, &response);
+        let (replicas, acks, needed) = self.quorum_info(key, node, response);
         let silent = self.routing.nodes().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.label, "down".into())).collect();
         // Only the response to a delete has this field.
-        let existed = value.is_some() || response.json()["existed"] != false;
-        Ok(WriteReport {
-            key: key.to_vec(),
-            replicas,
-            acks,
-            unreachable,
-            needed,
-            version,
-            existed,
-            took,
-            value: None,
-            newer: None,
-            hinted: vec![],
-        })
+        let existed = response.json()["existed"] != false;
+        let took = self.http.now().since(started);
+        WriteReport { replicas, acks, unreachable, needed, existed, took, ..WriteReport::new(key, version) }
     }
 
-    /// Asks the key's primary, then the others, until one answers. Returns that node, its response and the time taken.
-    fn send_for_key(
+    /// Asks the key's primary, then the others, until one answers. Returns that node and its response. A node itself
+    /// waits up to `timeout`.
+    fn send(
         &mut self,
-        method: &'static str,
         key: &Key,
-        body: Vec<u8>,
+        request: &NodeRequest,
         options: &RequestOptions,
-    ) -> Result<(NodeAddr, NodeResponse, Time), Error> {
-        let is_write = method != "GET";
-        let levels = self.config.levels;
-        let Time(timeout) = self.config.timeout;
-        let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
-        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
-
+        Time(timeout): Time,
+    ) -> Result<(NodeAddr, NodeResponse), Error> {
+        // Of the requests that are posted, only a transaction that writes nothing is repeatable.
+        let is_write = !request.is_repeatable || ["PUT", "DELETE"].contains(&request.method);
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent one.
         let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));
@@ -97,11 +204,17 @@ impl LiveClient {
         let mut is_unsure = false;
         for node in self.route(key, options.via.as_deref())? {
             let left = deadline.since(self.http.now());
-            if left == Time(0) || self.http.is_interrupted() {
+            if left == Time(0) || self.http.is_interrupted() || (is_unsure && !request.is_repeatable) {
                 break;
             }
 
-            match self.http.send(&node, request.clone(), self.timeout_for(&node).min(left)) {
+            // Giving up early on a node that was silent helps only if the request can go to another.
+            let wait = if request.is_repeatable && timeout == self.config.timeout.0 {
+                self.timeout_for(&node)
+            } else {
+                Time(timeout.saturating_add(timeout / 4))
+            };
+            match self.http.send(&node, request.clone(), wait.min(left)) {
                 // The node is about to stop, or has yet to join. It has changed nothing, and another may do better.
                 Ok(response)
                     if response.status >= 500
@@ -117,7 +230,7 @@ impl LiveClient {
                 Ok(response) => {
                     self.observe(&node, None);
                     self.notes.extend(newly_silent.iter().map(|silent| format!("{silent}: asked {}", node.label)));
-                    return Ok((node, response, self.http.now().since(started)));
+                    return Ok((node, response));
                 }
                 Err(failure) => {
                     if self.observe(&node, Some(&failure)) {

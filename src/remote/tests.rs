@@ -129,7 +129,7 @@ fn key_of(client: &LiveClient, label: &str) -> Vec<u8> {
 }
 
 fn get(client: &mut LiveClient, key: &[u8]) -> Result<String, Error> {
-    let read = client.get(key, &RequestOptions::default())?;
+    let read = client.get(&Key::new(key)?, &RequestOptions::default())?;
     Ok(String::from_utf8(read.value.unwrap_or_default().to_vec()).unwrap())
 }
 
@@ -139,7 +139,7 @@ fn request_goes_to_primary_with_options() {
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
     let options = RequestOptions { level: Some(Level::All), ttl: Some(Time(5_000)), ..RequestOptions::default() };
-    let written = client.write(&key, Some(b"v"), &options).unwrap();
+    let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &options).unwrap();
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
     assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
     assert_eq!(written.version.to_string(), "7.1.2");
@@ -174,7 +174,7 @@ fn node_with_wrong_identity_is_skipped() {
         let note =
             format!("node b ({}) does not answer (a different node is listening at that address): asked a", b.address);
         assert_eq!(client.take_notes(), [note]);
-        let written = client.write(&key, Some(b"v"), &RequestOptions::default());
+        let written = client.write(&Key::new(&key).unwrap(), Some(b"v"), &RequestOptions::default());
         assert!(written.is_ok() && a.asked("PUT").len() == 1);
     }
 }
@@ -236,7 +236,9 @@ fn only_sent_writes_are_indeterminate() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    let put = |client: &mut LiveClient| client.write(b"k", Some(b"v"), &RequestOptions::default()).unwrap_err();
+    let put = |client: &mut LiveClient| {
+        client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err()
+    };
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E202", "{error}");
     let error = get(&mut client, b"k").unwrap_err();
@@ -314,7 +316,7 @@ fn ctrl_c_interrupts_pending_request() {
         }
         interrupt.store(true, std::sync::atomic::Ordering::Relaxed);
     });
-    let mut put = || client.write(b"k", Some(b"v"), &RequestOptions::default()).unwrap_err();
+    let mut put = || client.write(&Key::new("k").unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err();
     assert!(put().is_indeterminate());
     // What begins after that is not sent.
     assert!(!put().is_indeterminate());
@@ -337,7 +339,8 @@ fn refusal_after_unanswered_write_is_indeterminate() {
     let mut client = client(&[&refusing.address, &silent.address], false);
     client.config.timeout = Time(10_000_000);
 
-    let error = client.write(&key_of(&client, "b"), Some(b"v"), &RequestOptions::default()).unwrap_err();
+    let error =
+        client.write(&Key::new(key_of(&client, "b")).unwrap(), Some(b"v"), &RequestOptions::default()).unwrap_err();
     assert_eq!(refusing.asked("PUT").len(), 1);
     assert!(error.is_indeterminate() && !error.to_string().contains("nothing was changed"), "{error}");
 }
@@ -351,7 +354,7 @@ fn write_to_a_node_that_dies_is_indeterminate() {
         drop(listener);
         stream.read_exact(&mut [0; 3]).unwrap();
     });
-    let request = NodeRequest { method: "PUT", path: "/kv/k".to_owned(), body: b"v".to_vec() };
+    let request = NodeRequest { body: b"v".to_vec(), ..NodeRequest::new("PUT", "/kv/k") };
     let result = HttpClient::new().send(&contact("x", &address), request, Time(10_000_000));
     dying.join().unwrap();
     assert!(matches!(result, Err(NoResponse::Unsure(_))), "{:?}", result.err());

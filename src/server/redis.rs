@@ -3,7 +3,10 @@
 //! # Promise
 //! The commands in `commands` are answered as Redis answers them. An acknowledged write is on a quorum of its replicas. Each
 //! key is linearizable, because all clients come through this process: a command has its keys to itself while it reads,
-//! decides and writes. No other client's command runs in the middle of an `EXEC`. `KVSIM` runs any command of the prompt, as in
+//! decides and writes. No other client's command runs in the middle of an `EXEC`. The writes of one
+//! command or `EXEC` take effect together or not at all, whatever is killed.
+//!
+//! `KVSIM` runs any command of the prompt, as in
 //! `KVSIM kill node2`; `--fast` has no faults. With `--http` the same cluster is served over HTTP too.
 //!
 //! # How it works
@@ -15,7 +18,7 @@
 //! - It listens on the loopback only, without passwords: every user of the machine can use the cluster.
 //! - Strings are the only type.
 //! - At the prompt and over HTTP, the keys of databases 1 to 15 have a [prefix](crate::types::stored_key): `@db1:apple`.
-//! - A transaction is isolated, but not atomic across a crash: some of its writes may survive and others not.
+//! - An `EXEC` with a command on the whole store, such as `KEYS`, runs step by step. It is isolated, but not atomic.
 //!
 //! Tests: `tests/` in this folder (sockets), the `tests` of `commands`, `fast` and `realtime`; `tests/redis/oracle.rs` (compares
 //! with redis-server), `tests/redis/clients.rs` (real client libraries), `tests/redis/http.rs`.

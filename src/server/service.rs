@@ -12,7 +12,7 @@ use crate::types::{Key, Time};
 /// The requests of clients and operators. A service is cheap to clone, may be called from any task, and answers each call by its
 /// deadline.
 pub trait Service: Clone + Send + Sync + 'static {
-    /// Carries out a get, a put or a delete. Without a `timeout`, the server's own counts.
+    /// Carries out a request for a key, or a transaction. Without a `timeout`, the server's own counts.
     fn request(
         &self,
         request: KeyRequest,

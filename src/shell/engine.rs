@@ -172,6 +172,7 @@ fn alternative(command: &str) -> &'static str {
         "show" | "keys" => "omit the argument, or use where KEY and get KEY --via NODE",
         "status" | "members" | "metrics" | "ring" => "use nodes, stats or where KEY",
         "back" | "goto" | "step" | "clock" => "real nodes run in real time: advance D waits",
+        "begin" | "switch" | "commit" | "abort" => "use put --if for one key, or run kvsim for a simulated cluster",
         "repair" => "use heal or restart, then wait failover",
         _ => "run kvsim in your shell to use it on a simulated cluster",
     }

@@ -28,7 +28,8 @@ pub(super) fn execute(
 
 /// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
 fn stopped(command: &'static str, error: CommandError) -> CommandError {
-    let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
+    let changes_data =
+        ["put", "mput", "del", "incr", "commit", "load", "clear", "removenode", "repair"].contains(&command);
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
         CommandError::Cluster(error) if error.is_indeterminate() => {

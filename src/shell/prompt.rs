@@ -28,8 +28,7 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
 
     loop {
         let waiting = MonotonicClock::start();
-        let prompt = if session.lesson.is_some() { "lesson> " } else { PROMPT };
-        let line = match editor.read_command(prompt, session.names()) {
+        let line = match editor.read_command(&prompt(session), session.names()) {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(Flow::Exit),
             Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
@@ -59,6 +58,15 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
         if session.interrupt.is_set() {
             editor.discard_input()?;
         }
+    }
+}
+
+/// Returns the prompt, with the name of the current transaction: `kvsim t1> `.
+fn prompt(session: &mut Session) -> String {
+    let prompt = if session.lesson.is_some() { "lesson> " } else { PROMPT };
+    match session.subject.transactions().and_then(|open| open.current()) {
+        Some(name) => prompt.replace('>', &format!(" {name}>")),
+        None => prompt.to_owned(),
     }
 }
 

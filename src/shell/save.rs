@@ -83,10 +83,11 @@ impl SaveTarget {
     /// Saves a history that was recorded on `store`, or as a page the verdict on it.
     pub fn write_history(&self, recorded: &RecordedHistory, store: &str) -> Result<Response, CommandError> {
         self.check_for_engine()?;
-        if recorded.operations.is_empty() {
-            return Err(not_written(&self.path, "the history is empty", "put and get some keys, or run clients"));
-        }
         let notes = verdict::caveats(recorded);
+        if recorded.operations.is_empty() {
+            let problem = notes.iter().fold("the history is empty".to_owned(), |text, note| format!("{text}; {note}"));
+            return Err(not_written(&self.path, &problem, "put and get some new keys, or run clients"));
+        }
         let format = match &*extension(&self.path) {
             "html" => {
                 let verdict = history::judge(&recorded.operations, &mut |_| ());

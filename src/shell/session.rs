@@ -14,7 +14,7 @@ use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
-use crate::api::{Backend, Error};
+use crate::api::{Backend, Error, OpenTransactions};
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
@@ -79,6 +79,15 @@ impl Subject {
             Subject::Simulated(simulated) => simulated.cluster.members(),
             Subject::Live(client) => client.nodes(),
             Subject::Engine(cluster) => cluster.addresses().into_iter().map(|(name, _)| name).collect(),
+        }
+    }
+
+    /// Returns the transactions of the prompt, if the cluster has any.
+    pub fn transactions(&mut self) -> Option<&mut OpenTransactions> {
+        match self {
+            Subject::Simulated(simulated) => simulated.cluster.open_transactions().ok(),
+            Subject::Live(client) => client.open_transactions().ok(),
+            Subject::Engine(_) => None,
         }
     }
 
@@ -197,6 +206,9 @@ impl Session {
         // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
+        for name in self.subject.transactions().map(|open| open.names()).unwrap_or_default() {
+            self.output.note(&format!("{name} was not committed, so its writes are dropped"));
+        }
         let closed = self.subject.close(self.data_dir.as_deref());
         if let Ok(Some(line)) = &closed {
             self.output.notice(line);

@@ -11,12 +11,12 @@ use super::save::{SaveTarget, SessionExport};
 use super::undo::UndoLog;
 use super::{CtrlC, Printer, verdict};
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{Error, OpenReport, RequestOptions};
+use crate::api::{Backend, Error, OpenReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, text};
-use crate::command::{Command, CommandError, ParsedCommand, Response, escape};
+use crate::command::{Command, CommandError, ParsedCommand, Response, escape, not_in_transaction};
 use crate::page::{self, svg};
 use crate::types::{Key, Level, Levels, Time};
 
@@ -122,8 +122,8 @@ impl SimSession {
             Ok(Response::Ring { key, .. }) => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
             Ok(Response::NodeAdded(_) | Response::NodeRemoved(_)) => Picture::Movement,
-            Ok(Response::Explained { key, put, explanation, .. }) => {
-                Picture::Svg(svg::explanation(key, put.as_deref(), explanation))
+            Ok(Response::Explained { operation, key, put, explanation, .. }) => {
+                Picture::Svg(svg::explanation(operation, key, put.as_deref(), explanation))
             }
             _ => return answer,
         };
@@ -132,6 +132,9 @@ impl SimSession {
 
     /// Reads every key of the history from all its replicas, and judges the history.
     pub fn check_history(&mut self, out: &mut Printer) -> Result<Response, CommandError> {
+        if self.cluster.open_transactions()?.current().is_some() {
+            return Err(not_in_transaction("check --history"));
+        }
         let keys: Vec<Vec<u8>> = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };

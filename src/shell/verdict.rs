@@ -30,7 +30,7 @@ pub fn caveats(history: &RecordedHistory) -> Vec<String> {
     if !history.foreign_keys.is_empty() {
         let names: Vec<String> = history.foreign_keys.iter().map(|key| escape::abbreviated(key)).collect();
         let names = first_names(&names, MAX_NAMED_KEYS);
-        let why = "a TTL, an incr, an --if-version or a value that no recorded request wrote";
+        let why = "a TTL, an incr, an --if-version, a transaction or a value that no recorded request wrote";
         notes.push(format!("left out, because they had {why}: {names}"));
     }
     if history.is_full {

@@ -20,19 +20,22 @@ use std::mem::take;
 use bytes::{Buf, BufMut, TryGetError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Entry, Epoch, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version};
+use crate::types::{
+    Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, TransactionId, Version,
+};
 
 /// The format version that this code writes, and the newest that it reads.
 ///
-/// Version 1 had no promises, and version 2 no ballots of keys and no lineages. An older log is continued in its last
-/// segment, so an old program may find a promise there and report damage. The first ballot or lineage begins a segment.
-pub const FORMAT_VERSION: u32 = 3;
+/// Version 1 had no promises, version 2 no ballots of keys and no lineages, and version 3 no intents and no records of
+/// transactions. An older log is continued in its last segment, so an old program may find a promise there and report
+/// damage. The first write that [needs a newer format](format_of) begins a segment.
+pub const FORMAT_VERSION: u32 = 4;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
 /// The size of a record without its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
-/// The longest record, in bytes. The largest value needs half of it; a list of ranges may need more than a value.
-pub const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP;
+/// The longest record, in bytes. An entry with an intent has two values, and the rest needs far less than 1 MiB.
+pub const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP + (1 << 20);
 
 /// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +115,18 @@ impl From<TryGetError> for RecordError {
     }
 }
 
+/// Returns the oldest format version that has such a write.
+#[inline]
+pub fn format_of(key: &Key, entry: &Entry) -> u32 {
+    if !key.is_hidden() && entry.lineage.is_none() {
+        1
+    } else if !key.is_record() && entry.intent().is_none() {
+        3
+    } else {
+        4
+    }
+}
+
 /// Returns the seed of every record checksum in one segment of one node's log.
 pub fn seed(uid: u64, first_sequence: u64) -> u64 {
     xxh3_64_with_seed(&first_sequence.to_le_bytes(), uid)
@@ -123,7 +138,7 @@ pub fn encoded_len(body: &RecordBody) -> usize {
         RecordBody::Version { key, entry } => {
             let expiry_bytes = if entry.expires.is_some() { 8 } else { 0 };
             let value = entry.value.as_deref().unwrap_or_default();
-            let lineage_bytes = entry.lineage.as_ref().map_or(0, |lineage| 1 + VERSION_BYTES * lineage.ids().len());
+            let lineage_bytes = entry.lineage.as_ref().map_or(0, lineage_len);
             // The flags take one byte, and the key's length takes two.
             VERSION_BYTES + 1 + expiry_bytes + lineage_bytes + 2 + key.bytes().len() + value.len()
         }
@@ -240,14 +255,12 @@ impl RecordBody {
                 let value_flag = if value.is_some() { HAS_VALUE } else { 0 };
                 let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
                 let lineage_flag = if lineage.is_some() { HAS_LINEAGE } else { 0 };
-                let ballot_flag = if key.is_ballot() { IS_BALLOT } else { 0 };
-                buffer.push(value_flag | expiry_flag | lineage_flag | ballot_flag);
+                buffer.push(value_flag | expiry_flag | lineage_flag | key.kind() << KEY_KIND_SHIFT);
                 if let Some(expires) = expires {
                     buffer.put_u64_le(expires.0);
                 }
                 if let Some(lineage) = lineage {
-                    buffer.push(lineage.ids().len() as u8);
-                    lineage.ids().iter().for_each(|id| put_version(buffer, *id));
+                    put_lineage(buffer, lineage);
                 }
                 buffer.put_u16_le(key.bytes().len() as u16);
                 buffer.put_slice(key.bytes());
@@ -300,22 +313,61 @@ impl RecordBody {
 fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
     let version = get_version(bytes)?;
     let flags = bytes.try_get_u8()?;
-    if flags & !(EXPIRES | HAS_VALUE | HAS_LINEAGE | IS_BALLOT) != 0 {
-        return Err(RecordError::RecordBody);
-    }
-
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
     let lineage = if flags & HAS_LINEAGE == 0 { None } else { Some(get_lineage(bytes)?) };
     let length = usize::from(bytes.try_get_u16_le()?);
-    let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::RecordBody)?;
-    let key = if flags & IS_BALLOT == 0 { key } else { key.ballot() };
+    let key = bytes.split_off(..length).and_then(|key| Key::decode(flags >> KEY_KIND_SHIFT, key));
+    let key = key.ok_or(RecordError::RecordBody)?;
     let value = if flags & HAS_VALUE == 0 { None } else { Some(take(bytes).into()) };
     Ok(RecordBody::Version { key, entry: Entry { value, version, expires, lineage } })
 }
 
+fn lineage_len(lineage: &Lineage) -> usize {
+    let intent_bytes = lineage.intent().map_or(0, |Intent { value, expires, .. }| {
+        VERSION_BYTES + 8 + 1 + expires.map_or(0, |_| 8) + value.as_ref().map_or(0, |value| 4 + value.len())
+    });
+    1 + VERSION_BYTES * lineage.ids().len() + intent_bytes
+}
+
+/// Writes the number of ids with the flag [`HAS_INTENT`], the ids, and the intent.
+fn put_lineage(buffer: &mut Vec<u8>, lineage: &Lineage) {
+    buffer.push(lineage.ids().len() as u8 | lineage.intent().map_or(0, |_| HAS_INTENT));
+    lineage.ids().iter().for_each(|id| put_version(buffer, *id));
+
+    let Some(Intent { transaction, value, expires }) = lineage.intent() else { return };
+    put_version(buffer, transaction.version);
+    buffer.put_u64_le(transaction.token.0);
+    buffer.push(value.as_ref().map_or(0, |_| HAS_VALUE) | expires.map_or(0, |_| EXPIRES));
+    if let Some(expires) = expires {
+        buffer.put_u64_le(expires.0);
+    }
+    if let Some(value) = value {
+        buffer.put_u32_le(value.len() as u32);
+        buffer.put_slice(value);
+    }
+}
+
 fn get_lineage(bytes: &mut &[u8]) -> Result<Lineage, RecordError> {
-    let ids: Vec<Version> = (0..bytes.try_get_u8()?).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
-    ids.try_into().map_err(|_| RecordError::RecordBody)
+    let count = bytes.try_get_u8()?;
+    let ids: Vec<Version> = (0..count & !HAS_INTENT).map(|_| get_version(bytes)).collect::<Result<_, _>>()?;
+    let intent = if count & HAS_INTENT == 0 { None } else { Some(get_intent(bytes)?) };
+    (ids, intent).try_into().map_err(|_| RecordError::RecordBody)
+}
+
+fn get_intent(bytes: &mut &[u8]) -> Result<Intent, RecordError> {
+    let transaction = TransactionId { version: get_version(bytes)?, token: Token(bytes.try_get_u64_le()?) };
+    let flags = bytes.try_get_u8()?;
+    if flags & !(HAS_VALUE | EXPIRES) != 0 {
+        return Err(RecordError::RecordBody);
+    }
+
+    let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
+    let mut value = None;
+    if flags & HAS_VALUE != 0 {
+        let length = bytes.try_get_u32_le()? as usize;
+        value = Some(bytes.split_off(..length).ok_or(RecordError::RecordBody)?.into());
+    }
+    Ok(Intent { transaction, value, expires })
 }
 
 /// Writes the 16 bytes of a version. Digests hash the same bytes.
@@ -456,7 +508,10 @@ const KIND_PROMISE: u8 = 10;
 const HAS_VALUE: u8 = 1;
 const EXPIRES: u8 = 2;
 const HAS_LINEAGE: u8 = 4;
-const IS_BALLOT: u8 = 8;
+/// The higher bits are the [kind](Key::kind) of the key.
+const KEY_KIND_SHIFT: u8 = 3;
+/// The flag beside the number of a lineage's ids.
+const HAS_INTENT: u8 = 128;
 
 #[cfg(test)]
 mod tests;

@@ -27,10 +27,10 @@
 use super::cache::{Cache, CacheIndex};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
-use super::record::{HEADER_BYTES, LostData, RecordBody};
+use super::record::{HEADER_BYTES, LostData, RecordBody, format_of};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
-use crate::types::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
@@ -39,6 +39,7 @@ pub use recover::RecoveredState;
 
 mod ballots;
 mod control;
+mod intents;
 mod merge;
 mod ranges;
 mod recover;
@@ -129,6 +130,8 @@ pub struct KeyListing {
     pub visible: bool,
     /// `true` if it has an expiry time.
     pub expires: bool,
+    /// `true` if it has an intent. The other fields then describe the old value, even if the transaction has committed.
+    pub has_intent: bool,
 }
 
 /// The storage of one node. It is thread-safe. A method locks one shard at a time, unless it says otherwise.
@@ -139,8 +142,8 @@ pub struct Store {
     cache: Cache,
     /// It changes only while all shards are locked, so it is stable under the lock of any one.
     epoch: AtomicU64,
-    /// Set once the store has a ballot or a lineage. Until then no request looks for one.
-    has_updates: AtomicBool,
+    /// The newest [format](format_of) that an entry of the store has needed. While it is 1, no request looks for a ballot.
+    format: AtomicU64,
     control: Mutex<ControlRecords>,
     merging: Mutex<MergeState>,
     /// The number of records that one step of a merge copies.
@@ -207,7 +210,8 @@ impl Store {
             return Err(StoreRefusal::BelowFloor(bound));
         }
 
-        if is_of_update(key, entry) && !self.has_updates.swap(true, Ordering::AcqRel) {
+        let format = u64::from(format_of(key, entry));
+        if format > 1 && self.format.fetch_max(format, Ordering::AcqRel) < format {
             // The open segment may be of an older format. A program of that format would take this record for damage.
             self.log.close_segment();
         }
@@ -366,6 +370,7 @@ impl Store {
     }
 
     /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is locked.
+    #[inline]
     fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
         let shard = self.table.lock(key.token());
         // Read after locking. Before that, the epoch could still be raised between this check and the request's effect.
@@ -385,6 +390,9 @@ impl Store {
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if entry.version != slot.version {
             return Ok(entry.version > slot.version);
+        }
+        if slot.has_intent {
+            return Ok(entry.supersedes(&self.read_entry(key, slot)?));
         }
 
         let value = if slot.tombstone {
@@ -444,12 +452,6 @@ impl Store {
     fn staged(&self, at: Location) -> Option<LogPosition> {
         self.log.is_staged(at).then(|| at.into())
     }
-}
-
-/// Returns `true` if only an update writes such an entry.
-#[inline]
-fn is_of_update(key: &Key, entry: &Entry) -> bool {
-    key.is_ballot() || entry.lineage.is_some()
 }
 
 /// Reports a record that is not the one in the table. Its checksum was right, so this is a bug and no fault of the disk.

@@ -38,6 +38,8 @@ pub struct Slot {
     pub tombstone: bool,
     /// True if its record has a lineage, which only the log keeps.
     pub has_lineage: bool,
+    /// True if that lineage has an intent. The other fields describe the old value.
+    pub has_intent: bool,
     /// The location of its record.
     pub at: Location,
     /// The index of its value in the cache. The value may have been evicted since.
@@ -52,6 +54,7 @@ impl Slot {
             expires: *expires,
             tombstone: value.is_none(),
             has_lineage: lineage.is_some(),
+            has_intent: entry.intent().is_some(),
             at,
             cached,
         }
@@ -60,6 +63,11 @@ impl Slot {
     /// Returns `true` for a tombstone, and for a value that has expired at `now`.
     pub fn is_dead(&self, now: Time) -> bool {
         self.tombstone || self.expires.is_some_and(|at| at <= now)
+    }
+
+    /// Returns `true` for an intent, and for the record of a transaction.
+    pub fn is_unfinished(&self, key: &Key) -> bool {
+        self.has_intent || (key.is_hidden() && !self.tombstone)
     }
 
     /// Returns the entry without its lineage, given its value.
@@ -221,6 +229,12 @@ pub struct Shard {
     pub droppable: u64,
     /// The number of droppable entries that are expired values.
     expired: u64,
+    /// The number of hidden keys and of entries with a lineage.
+    pub updated: u64,
+    /// The number of intents and of records of transactions.
+    pub unfinished: u64,
+    /// The number of those records.
+    records: u64,
     /// The sum of [`digest_of`] over the entries that are not droppable.
     sum: u64,
     pub usage: UsageBySegment,
@@ -263,10 +277,10 @@ impl Shard {
         self.within(range).filter(|(key, slot)| !self.is_droppable(key, slot))
     }
 
-    /// Returns `true` if the entry is at or below its floor, and dead by the floor's time.
+    /// Returns `true` if the entry is at or below its floor, dead by the floor's time, and without an intent.
     pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Most values never expire, and need no look at the floors.
-        if !slot.is_dead(Time::NEVER) {
+        if !slot.is_dead(Time::NEVER) || slot.has_intent {
             return false;
         }
         let floor = self.floor(key.token());

@@ -8,7 +8,7 @@
 //! slow machine as on a fast one. A machine that cannot load all keys in time uses fewer, and the row says so.
 //!
 //! The figures:
-//! - `ops` counts successful operations on one key. A batch of 64 counts as 64.
+//! - `ops` counts successful operations on one key. A batch of 64 counts as 64, and a transaction as one.
 //! - A latency is the time from one answer to the next, so it includes making the request and checking the answer. The
 //!   loop is closed: a thread sends its next request when it has its answer.
 //! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
@@ -87,7 +87,7 @@ pub fn run(
     results: &mut dyn Write,
     notes: &mut dyn Write,
 ) -> Result<bool, BenchError> {
-    let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
+    let on_disk = settings.workloads.iter().any(|workload| !workload.is_simulated());
     let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
 
     if settings.format == Format::Text {
@@ -186,7 +186,7 @@ impl<'a> WorkloadRun<'a> {
 
     fn measure(&mut self) -> Result<Measurement, Error> {
         let measured = match self.workload {
-            Workload::Simulated => return simulated::measure(self),
+            Workload::Simulated | Workload::SimulatedCas => return simulated::measure(self),
             Workload::Recovery => embedded::measure_recovery(self),
             _ => embedded::measure(self),
         };

@@ -24,6 +24,7 @@ mod draw;
 mod gate;
 mod report;
 mod runner;
+mod transactions;
 mod updates;
 mod variations;
 

@@ -3,7 +3,8 @@
 //! Most keys are short and are stored inline: creating, cloning or comparing one neither allocates nor follows a
 //! pointer. Longer keys are reference-counted.
 //!
-//! Each key has a hidden twin under which replicas store its [ballot](Key::ballot). No client can name that one.
+//! Replicas also store entries under *hidden* keys, which no client can name: the [ballot](Key::ballot) of a key, and
+//! the [record](Key::record) of a transaction.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::intent::TransactionId;
 use super::limits::MAX_KEY_BYTES;
 use super::{ByteString, LimitError, Token};
 
@@ -43,13 +45,50 @@ impl Key {
     /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next in the order.
     #[must_use]
     pub fn ballot(&self) -> Key {
-        Key { token: self.token, bytes: KeyBytes::Ballot(self.bytes().into()) }
+        Key { token: self.token, bytes: KeyBytes::Long { kind: self.kind() | BALLOT, bytes: self.bytes().into() } }
+    }
+
+    /// Returns the hidden key of a transaction's record.
+    pub(crate) fn record(id: TransactionId) -> Key {
+        Key { token: id.token, bytes: KeyBytes::Long { kind: RECORD, bytes: id.to_string().as_bytes().into() } }
+    }
+
+    /// Returns the transaction whose record has this key.
+    pub(crate) fn transaction(&self) -> Option<TransactionId> {
+        if self.kind() == RECORD { TransactionId::parse(self.bytes()) } else { None }
+    }
+
+    /// Returns the key with this [kind](Key::kind) and these bytes, or `None` if there is no such key.
+    pub(crate) fn decode(kind: u8, bytes: &[u8]) -> Option<Key> {
+        let key = match kind & !BALLOT {
+            0 => Key::new(bytes).ok()?,
+            RECORD => Some(Key::record(TransactionId::parse(bytes)?)).filter(|key| key.bytes() == bytes)?,
+            _ => return None,
+        };
+        Some(if kind & BALLOT == 0 { key } else { key.ballot() })
+    }
+
+    /// Returns 0 for a client's key, 1 for its ballot, 2 for a record, and 3 for the ballot of a record.
+    #[inline]
+    pub(crate) fn kind(&self) -> u8 {
+        self.bytes.kind()
+    }
+
+    /// Returns `true` for a ballot or a record.
+    #[inline]
+    pub fn is_hidden(&self) -> bool {
+        self.kind() != 0
+    }
+
+    /// Returns `true` for a record, and for the ballot of one.
+    pub(crate) fn is_record(&self) -> bool {
+        self.kind() & RECORD != 0
     }
 
     /// Returns `true` for the hidden key of a ballot.
     #[inline]
     pub fn is_ballot(&self) -> bool {
-        self.bytes.is_ballot()
+        self.kind() & BALLOT != 0
     }
 
     /// Returns the key's position on the ring.
@@ -74,11 +113,11 @@ impl Hash for Key {
 }
 
 /// Only the bytes are serialized. The reader computes the token again. No key is empty, so an empty string in front of
-/// them marks a ballot.
+/// them marks a hidden key, whose kind follows.
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.is_ballot() {
-            (ByteString(&[]), ByteString(self.bytes())).serialize(serializer)
+        if self.is_hidden() {
+            (ByteString(&[]), self.kind(), ByteString(self.bytes())).serialize(serializer)
         } else {
             (ByteString(self.bytes()),).serialize(serializer)
         }
@@ -88,7 +127,7 @@ impl Serialize for Key {
 /// Borrows the bytes from the input, so an invalid key is rejected before it is copied.
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Key, D::Error> {
-        deserializer.deserialize_tuple(2, KeyVisitor)
+        deserializer.deserialize_tuple(3, KeyVisitor)
     }
 }
 
@@ -103,11 +142,12 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
 
     fn visit_seq<A: de::SeqAccess<'de>>(self, mut strings: A) -> Result<Key, A::Error> {
         let first: &[u8] = strings.next_element()?.unwrap_or_default();
-        let key = match first {
-            [] => Key::new(strings.next_element::<&[u8]>()?.unwrap_or_default()).map(|key| key.ballot()),
-            bytes => Key::new(bytes),
-        };
-        key.map_err(de::Error::custom)
+        if !first.is_empty() {
+            return Key::new(first).map_err(de::Error::custom);
+        }
+        let kind = strings.next_element()?.unwrap_or_default();
+        let key = Key::decode(kind, strings.next_element()?.unwrap_or_default());
+        key.filter(Key::is_hidden).ok_or_else(|| de::Error::custom("not a hidden key"))
     }
 }
 
@@ -115,15 +155,14 @@ impl<'de> de::Visitor<'de> for KeyVisitor {
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
-    Long(Arc<[u8]>),
-    Ballot(Arc<[u8]>),
+    Long { kind: u8, bytes: Arc<[u8]> },
 }
 
 impl KeyBytes {
     #[inline]
     fn new(bytes: &[u8]) -> KeyBytes {
         let mut short = [0; SHORT_LEN];
-        let Some(start) = short.get_mut(..bytes.len()) else { return KeyBytes::Long(bytes.into()) };
+        let Some(start) = short.get_mut(..bytes.len()) else { return KeyBytes::Long { kind: 0, bytes: bytes.into() } };
         start.copy_from_slice(bytes);
         KeyBytes::Short { length: bytes.len() as u8, bytes: short }
     }
@@ -132,13 +171,13 @@ impl KeyBytes {
     fn as_slice(&self) -> &[u8] {
         match self {
             KeyBytes::Short { length, bytes } => &bytes[..usize::from(*length)],
-            KeyBytes::Long(bytes) | KeyBytes::Ballot(bytes) => bytes,
+            KeyBytes::Long { bytes, .. } => bytes,
         }
     }
 
     #[inline]
-    fn is_ballot(&self) -> bool {
-        matches!(self, KeyBytes::Ballot(_))
+    fn kind(&self) -> u8 {
+        if let KeyBytes::Long { kind, .. } = self { *kind } else { 0 }
     }
 }
 
@@ -150,18 +189,22 @@ impl PartialOrd for KeyBytes {
 
 impl Ord for KeyBytes {
     fn cmp(&self, other: &KeyBytes) -> Ordering {
-        self.as_slice().cmp(other.as_slice()).then_with(|| self.is_ballot().cmp(&other.is_ballot()))
+        self.as_slice().cmp(other.as_slice()).then_with(|| self.kind().cmp(&other.kind()))
     }
 }
 
 impl fmt::Debug for KeyBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_ballot() {
+        if self.kind() & BALLOT != 0 {
             f.write_str("ballot of ")?;
         }
         self.as_slice().fmt(f)
     }
 }
+
+/// The bits of a key's kind.
+const BALLOT: u8 = 1;
+const RECORD: u8 = 2;
 
 /// The longest inline key. With its length and the enum's tag it takes 24 bytes, as a `Long` key does.
 const SHORT_LEN: usize = 22;

@@ -8,6 +8,12 @@ pub(super) const MAX_KEY_BYTES: usize = 1_024;
 pub const MAX_VALUE_CAP: usize = 16 << 20;
 /// The default limit of a value, in bytes.
 pub const DEFAULT_MAX_VALUE: usize = 1 << 20;
+/// The most keys that a transaction names.
+pub(super) const MAX_TRANSACTION_KEYS: usize = 100_000;
+/// The most bytes of the keys that a transaction writes. Its record lists them, and is stored as one value.
+pub(super) const MAX_TRANSACTION_KEY_BYTES: usize = 8 << 20;
+/// The most bytes of the values that a transaction returns.
+pub const MAX_TRANSACTION_READ_BYTES: usize = 32 << 20;
 /// The highest replication factor.
 pub const MAX_COPIES: usize = 7;
 /// The maximum number of nodes in a cluster.
@@ -22,6 +28,8 @@ pub enum LimitError {
     Key { len: usize, max: usize },
     /// The value is too long.
     Value { len: usize, max: usize },
+    /// The transaction has `size` of some `unit`, such as keys.
+    Transaction { size: usize, max: usize, unit: &'static str },
     /// The name of a node is invalid: see [`check_label`].
     Label { label: String },
 }
@@ -33,7 +41,7 @@ impl LimitError {
     pub fn code(&self) -> ErrorCode {
         match self {
             LimitError::Key { .. } => ErrorCode::InvalidKey,
-            LimitError::Value { .. } => ErrorCode::TooLarge,
+            LimitError::Value { .. } | LimitError::Transaction { .. } => ErrorCode::TooLarge,
             LimitError::Label { .. } => ErrorCode::InvalidName,
         }
     }
@@ -47,6 +55,11 @@ impl LimitError {
             }
             Self::Value { len, max } => error(format!("the value is too large ({len} bytes, the limit is {max})"))
                 .hint("raise --max-value (up to 16MiB) or split the value"),
+            Self::Transaction { size, max, unit } => {
+                error(format!("the transaction is too large ({size} {unit}, the limit is {max})"))
+                    .unchanged()
+                    .hint("split it into smaller transactions")
+            }
             Self::Label { label } => error(format!("'{label}' is not a valid node name")).hint(
                 "use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a letter or digit (LOCK, FORMAT \
                      and PEERS are reserved)",
@@ -99,7 +112,8 @@ impl Limits {
     pub const DEFAULT: Limits = Limits {
         page_keys: 500,
         page_bytes: 256 << 10,
-        frame_bytes: MAX_KEY_BYTES + MAX_VALUE_CAP,
+        // An entry with an intent has two values.
+        frame_bytes: MAX_KEY_BYTES + 2 * MAX_VALUE_CAP,
         streams: 16,
         hint_window: 16,
         repair_parts: 16,

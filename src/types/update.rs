@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::intent::Intent;
 use super::{Entry, Time, Value, Version, parse_integer};
 
 /// A write that depends on the key's present value. No other write comes between the read and the write.
@@ -31,6 +32,18 @@ pub enum Condition {
     Value(Value),
     /// The key has a value, and a read would report this version for it.
     Version(Version),
+}
+
+impl Condition {
+    /// Returns `true` if it holds for a key that has this value and version, or no value.
+    pub(crate) fn holds(&self, found: Option<&(Value, Version)>) -> bool {
+        match self {
+            Condition::Absent => found.is_none(),
+            Condition::Present => found.is_some(),
+            Condition::Value(expected) => found.is_some_and(|(value, _)| value == expected),
+            Condition::Version(expected) => found.is_some_and(|(_, version)| version == expected),
+        }
+    }
 }
 
 /// The reason why a [`KeyChange`] has written nothing.
@@ -65,14 +78,9 @@ impl KeyChange {
         let found = old.and_then(|old| Some((old.visible(now)?, old)));
         match self {
             KeyChange::Write { value, condition } => {
-                let holds = match condition {
-                    Condition::Absent => found.is_none(),
-                    Condition::Present => found.is_some(),
-                    Condition::Value(expected) => found.is_some_and(|(value, _)| value == expected),
-                    Condition::Version(expected) => found.is_some_and(|(_, old)| old.id() == *expected),
-                };
-                if !holds {
-                    return Err(Unchanged::Condition(found.map(|(value, old)| (value.clone(), old.id()))));
+                let found = found.map(|(value, old)| (value.clone(), old.id()));
+                if !condition.holds(found.as_ref()) {
+                    return Err(Unchanged::Condition(found));
                 }
                 Ok((value.clone(), if value.is_some() { expires } else { None }))
             }
@@ -89,9 +97,14 @@ impl KeyChange {
 ///
 /// The *id* of a write is the version at which it was first sent. An update may store the same write again at a higher
 /// version, and a coordinator that retries learns from the ids whether its own write has taken effect.
+///
+/// It also holds the [`Intent`] that may become the next write, so that a plain entry has no field for one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(try_from = "Vec<Version>")]
-pub struct Lineage(Arc<Vec<Version>>);
+#[serde(try_from = "LineageParts")]
+pub struct Lineage(Arc<LineageParts>);
+
+/// The ids, and the intent.
+type LineageParts = (Vec<Version>, Option<Intent>);
 
 impl Lineage {
     /// The most ids. With fewer, more retries cannot tell whether they have taken effect.
@@ -99,18 +112,30 @@ impl Lineage {
 
     /// Returns the lineage of an entry that a plain put has written, or of a missing key with this floor.
     pub fn of(id: Version) -> Lineage {
-        Lineage(Arc::new(vec![id]))
+        Lineage(Arc::new((vec![id], None)))
     }
 
-    /// Returns the lineage after one more write.
+    /// Returns the lineage after one more write, which replaces any intent.
     #[must_use]
     pub fn followed_by(&self, id: Version) -> Lineage {
-        Lineage(Arc::new(std::iter::once(&id).chain(self.ids()).take(Lineage::MAX_LEN).copied().collect()))
+        let ids = std::iter::once(&id).chain(self.ids()).take(Lineage::MAX_LEN).copied().collect();
+        Lineage(Arc::new((ids, None)))
+    }
+
+    /// Returns the same ids with another intent, or with none.
+    #[must_use]
+    pub fn with_intent(&self, intent: Option<Intent>) -> Lineage {
+        Lineage(Arc::new((self.ids().to_vec(), intent)))
+    }
+
+    /// Returns the intent.
+    pub fn intent(&self) -> Option<&Intent> {
+        self.0.1.as_ref()
     }
 
     /// Returns the ids, newest first.
     pub fn ids(&self) -> &[Version] {
-        &self.0
+        &self.0.0
     }
 
     /// Returns `true` if it lists every write from `id` on that has led to the entry.
@@ -119,11 +144,12 @@ impl Lineage {
     }
 }
 
-impl TryFrom<Vec<Version>> for Lineage {
+impl TryFrom<LineageParts> for Lineage {
     type Error = &'static str;
 
-    fn try_from(ids: Vec<Version>) -> Result<Lineage, &'static str> {
-        if (1..=Lineage::MAX_LEN).contains(&ids.len()) { Ok(Lineage(Arc::new(ids))) } else { Err("not 1 to 8 ids") }
+    fn try_from(parts: LineageParts) -> Result<Lineage, &'static str> {
+        let is_valid = (1..=Lineage::MAX_LEN).contains(&parts.0.len());
+        if is_valid { Ok(Lineage(Arc::new(parts))) } else { Err("not 1 to 8 ids") }
     }
 }
 

@@ -10,7 +10,8 @@ use std::process::Output;
 use crate::cli::{fields, kvsim, parsed, text};
 use serde_json::{Value, json};
 
-const NAMES: [&str; 7] = ["write", "write_batched", "read", "read_cold", "mixed", "simulated", "recovery"];
+const NAMES: [&str; 9] =
+    ["write", "write_batched", "read", "read_cold", "mixed", "transaction", "simulated", "simulated_cas", "recovery"];
 const FIELDS: &str = "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,\
                       ops_per_sec,p50_us,p99_us,p999_us";
 
@@ -46,8 +47,8 @@ fn json_has_all_workloads_and_fields() {
         let mut expected: Vec<&str> = FIELDS.split(',').collect();
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
-        assert_eq!(row["engine"], if name == "simulated" { "sim" } else { "inline" });
-        assert_eq!(row["threads"], if ["simulated", "recovery"].contains(&name) { 1 } else { 2 });
+        assert_eq!(row["engine"], if name.starts_with("simulated") { "sim" } else { "inline" });
+        assert_eq!(row["threads"], if ["simulated", "simulated_cas", "recovery"].contains(&name) { 1 } else { 2 });
         assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
         assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
         assert_eq!(

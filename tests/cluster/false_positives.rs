@@ -6,6 +6,7 @@
 use kvsim::api::{DiskCorruption, HealScope, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
 use kvsim::internals::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use kvsim::internals::campaign::profile::Profile;
 use kvsim::internals::campaign::seed_run::{SeedOutcome, play};
 use kvsim::internals::storage::log::SyncPolicy;
 use kvsim::internals::types::{Level, Limits, Time};
@@ -207,4 +208,11 @@ fn owner_may_have_purged_unacknowledged_put() {
         cluster.add_node("last", 1.0).unwrap();
         assert_eq!(cluster.check().violations, [""; 0], "after {wait_ms} ms");
     }
+}
+
+/// The change has a leader, but one of two replicas is wiped while it retires.
+#[test]
+fn change_may_need_a_wiped_replica() {
+    let outcome = play(&SeedPlan::draw(3_478, Profile::Transactions, None, 1_000));
+    assert_eq!((outcome.violation, outcome.is_stranded), (None, true));
 }

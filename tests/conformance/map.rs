@@ -20,7 +20,9 @@ impl Backend for MapBackend {
             }
             KeyAction::Put(value) => written(&request.key, self.0.insert(key, value).is_some()),
             KeyAction::Delete => written(&request.key, self.0.remove(&key).is_some()),
-            KeyAction::Change(_) => return Err(Error::Unsupported { what: "a change", on: "a map", instead: "put" }),
+            KeyAction::Change(_) | KeyAction::Transaction(_) => {
+                return Err(Error::Unsupported { what: "a change", on: "a map", instead: "put" });
+            }
         }))
     }
 

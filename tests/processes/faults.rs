@@ -3,7 +3,7 @@
 //! Nodes are killed and started again, also at other ports, stand still and go on, join and leave; links between them are cut, and
 //! disks run full. The seed draws the faults and the requests; how they meet is the machine's, so a seed need not find again what it
 //! found. Some values are large, and at the start a node misses more of them than fit into a frame. In the end all nodes run, and
-//! have to agree.
+//! have to agree. Some more clients mix [transactions](super::transactions) with other requests on a few hot keys.
 //!
 //! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test says that it does not.
 
@@ -19,6 +19,7 @@ use kvsim::internals::history::zones::{self, Anomaly, HistoryAction, HistoryEntr
 use kvsim::internals::types::rng::{Rng, RngStreams};
 
 use super::load::Over;
+use super::transactions::HotKeys;
 use super::world::{self, Client, Links, Node, SmallDisk, World};
 
 /// `KVSIM_SECONDS` sets how long faults are injected. `KVSIM_SEED` reuses a printed seed.
@@ -44,7 +45,13 @@ fn history_is_linearizable_under_random_faults() {
     miss_large_values(&mut world, &nodes);
     let clients = Clients::new(&nodes);
     let mut faults = Faults::new(&mut world, links, &nodes, &clients, streams.stream("faults"));
+    let hot_keys = HotKeys::default();
     let mut calls = thread::scope(|scope| {
+        for rng in (0..HOT_CLIENTS).map(|client| streams.stream(&format!("hot client {client}"))) {
+            let any_node = |rng: &mut Rng| pick(&clients.nodes.lock().unwrap(), rng);
+            let (hot_keys, is_over) = (&hot_keys, &clients.is_over);
+            scope.spawn(move || hot_keys.work(&Client::of(CLIENT_PATIENCE), rng, is_over, any_node));
+        }
         let at_work: Vec<_> = (0..CLIENTS)
             .map(|client| streams.stream(&format!("client {client}")))
             .map(|rng| scope.spawn(|| clients.work(rng)))
@@ -70,6 +77,7 @@ fn history_is_linearizable_under_random_faults() {
         on_key.iter().for_each(|call| println!("{call}"));
     }
     assert!(violations.is_empty(), "{violations:?}");
+    hot_keys.judge(nodes[0]);
 }
 
 /// The last node misses large values, and their hints die with the coordinator. Only a repair can bring them.
@@ -508,6 +516,7 @@ const LARGE_EVERY: u64 = 200;
 const LARGE_CALLS: u64 = 256;
 /// Clients at once.
 const CLIENTS: u64 = 32;
+const HOT_CLIENTS: u64 = 4;
 /// How long a client waits for an answer, or for a part of it.
 const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
 /// Keys that are written at one time.

@@ -236,6 +236,60 @@ fn if_match_loses_no_update() {
     }
 }
 
+fn transaction_checks_reads_and_writes(server: &Server) {
+    let http = server.http();
+    http.put("ann", "100");
+    let transfer = br#"{"if": [{"key": "ann", "value": "100"}, {"key": "bob", "exists": false}],
+        "get": [{"key": "ann"}], "put": [{"key": "bob", "value": "100"}], "del": [{"key": "ann"}]}"#;
+    let answer = http.ask("POST", "/txn", transfer);
+    assert_eq!((answer.status, &answer.json()["values"][0]["value"]), (200, &"100".into()), "{}", answer.text());
+    assert_eq!([transfer, &b"{"[..]].map(|body| http.ask("POST", "/txn", body).status), [412, 400]);
+    assert_eq!(http.ask("PUT", "/kv/bob?increment=-1", b"").json()["value"], "99");
+    assert_eq!(["ann", "bob"].map(|key| server.redis().ask(&["GET", key])), ["nil", "99"]);
+}
+
+/// The server is killed while it works on a pipeline of commands that each write all keys.
+#[cfg(unix)]
+#[test]
+fn mset_and_exec_are_atomic_across_kill() {
+    let keys = Vec::from_iter((0..300).map(|key| format!("key{key}")));
+    for mode in ["--fast", "--realtime"] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut server = Server::in_directory(mode, directory.path());
+        for round in 0..4 {
+            let mut redis = server.redis();
+            for value in (0..12).map(|turn| format!("{round}.{turn}")) {
+                if round % 2 == 0 {
+                    redis.send(&Vec::from_iter(
+                        ["MSET"].into_iter().chain(keys.iter().flat_map(|key| [&**key, &value])),
+                    ));
+                } else {
+                    redis.send(&["MULTI"]);
+                    keys.iter().for_each(|key| redis.send(&["SET", key, &value]));
+                    redis.send(&["EXEC"]);
+                }
+            }
+            // The logs grow before a reply is sent.
+            let log_bytes = || bytes_in(directory.path());
+            let goal = log_bytes() + 20_000 * (1 + round);
+            patiently("the logs grow", || (log_bytes() > goal).then_some(()));
+            drop(server);
+
+            server = Server::in_directory(mode, directory.path());
+            let mut redis = server.redis();
+            keys.iter().for_each(|key| redis.send(&["GET", key]));
+            let values: std::collections::BTreeSet<String> = keys.iter().map(|_| redis.reply()).collect();
+            assert_eq!(values.len(), 1, "{mode}, round {round}: {values:?}");
+        }
+    }
+}
+
+#[cfg(unix)]
+fn bytes_in(path: &std::path::Path) -> u64 {
+    let Ok(entries) = path.read_dir() else { return path.metadata().map_or(0, |file| file.len()) };
+    entries.flatten().map(|entry| bytes_in(&entry.path())).sum()
+}
+
 fn http_and_redis_share_data(server: &Server) {
     let (http, mut redis) = (server.http(), server.redis());
     assert_eq!(redis.ask(&["SET", "a", "by redis"]), "OK");
@@ -446,6 +500,7 @@ of_both! {
     http_write_aborts_watching_transaction
     acknowledged_writes_are_visible_across_protocols
     http_reads_see_acknowledged_increments
+    transaction_checks_reads_and_writes
     clear_deletes_all_keys
     serves_health_metrics_and_keys
     admin_routes_show_and_change_cluster

@@ -6,8 +6,9 @@ use std::borrow::Cow;
 use super::{DISK_FULL, Error};
 use crate::node::Rejection;
 use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
+use crate::protocol::transaction::{StepFailure, TransactionError};
 use crate::ring::topology::NoPlan;
-use crate::types::NodeId;
+use crate::types::{NodeId, escape};
 
 /// The caller's knowledge of the nodes, for error messages.
 pub(crate) trait NodeFacts {
@@ -81,6 +82,43 @@ pub(crate) fn error(
     let why = |node| (facts.name(node), facts.why(node, belief.clone().into()));
     let missing = dead.into_iter().map(why).collect();
     Error::NoQuorum { is_write, needed: need.into(), reachable: alive.len(), missing }
+}
+
+/// Returns the error of a transaction, or of a request that could not get past an intent.
+pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, facts: &impl NodeFacts) -> Error {
+    let StepFailure { key, outcome } = match failed {
+        TransactionError::Condition { key, found } => {
+            return Error::ConditionFailed { key: key.bytes().escape_ascii().to_string(), found };
+        }
+        TransactionError::Conflict => return Error::Contended { may_have_written: false },
+        TransactionError::TooLarge(error) => return error.into(),
+        TransactionError::Indeterminate(failure) => {
+            let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
+                return Error::CommitUnknown { missing: Vec::new() };
+            };
+            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, "no answer", facts) };
+        }
+        TransactionError::Failed(failure) => *failure,
+    };
+
+    // Whatever the step has written does not count without the commit.
+    let (needed, reachable, missing) = match &outcome {
+        Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
+        Ok(Outcome::Indeterminate(votes)) => {
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "no answer", facts))
+        }
+        _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
+            Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
+            other => return other,
+        },
+    };
+    let is_disk_full = matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes))
+        if votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly));
+    let of = match key.transaction() {
+        Some(_) => "the record of a transaction".to_owned(),
+        None => format!("the key '{}'", escape::abbreviated(key.bytes())),
+    };
+    Error::NoMajority { of, needed, reachable, missing, is_disk_full }
 }
 
 /// Returns the error for a ring change that the leader refused to begin.

@@ -249,7 +249,7 @@ impl AckHistory {
             return;
         }
         self.on_write(key, entry);
-        if !is_deleted {
+        if !is_deleted && !key.is_hidden() {
             self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
             self.on_confirmed(key, entry.version, node);
         }

@@ -54,12 +54,21 @@ impl Checkers {
         let (value, expires) = match client.map(|client| &client.request.op) {
             Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
             Some(ClientOp::Delete | ClientOp::Get) => (None, None),
-            Some(ClientOp::Change { .. }) | None => (entry.value.clone(), entry.expires),
+            Some(ClientOp::Change { .. } | ClientOp::Transaction(_)) | None => (entry.value.clone(), entry.expires),
         };
         self.acks.on_write(key, &Entry { value, expires, ..entry.clone() });
 
         // If a write gets another version, it keeps the start that was noted with its first one.
-        self.on_write_start(world, node, id, key, replicas);
+        if id != OperationId::BACKGROUND {
+            self.on_write_start(world, node, id, key, replicas);
+        }
+    }
+
+    /// Enters a value that a transaction has committed in the ack history, once a majority has it.
+    pub(super) fn on_applied(&mut self, world: &World, answer: &ClientAnswer) {
+        if let Some(entry) = &answer.written {
+            self.acks.acknowledged(&answer.key, acked_write(world, answer, entry));
+        }
     }
 
     /// Notes the state of a key at the start of a write that `node` coordinates, unless that start is known.
@@ -147,11 +156,7 @@ impl Checkers {
         match &answer.outcome {
             Ok(Outcome::Stored { .. }) if matches!(answer.effect, Some(Effect::Unchanged(_))) => {}
             Ok(Outcome::Stored { newer, .. }) => {
-                // A node that confirmed as a future owner drops its copy if that ring change has aborted.
-                let holds = |node: &NodeId| world.keeps_confirmed(*node, key);
-                let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
-                let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
-                write.guarantee = Some((answer.planned.epoch, answer.level));
+                let write = acked_write(world, answer, entry);
                 let has_right_clocks = self.versions_right_since(world) <= start.at;
                 let lost_before = self.acks.lost_to_skew.count;
                 self.acks.on_stored(key, write, start, *newer, now);
@@ -180,4 +185,13 @@ impl Checkers {
         let is_expired = entry.value.is_some() && entry.visible(world.clients_now_at(node)).is_none();
         self.hit(Probe::ExpiredValue, u64::from(is_expired));
     }
+}
+
+fn acked_write(world: &World, answer: &ClientAnswer, entry: &Entry) -> AckedWrite {
+    // A node that confirmed as a future owner drops its copy if that ring change has aborted.
+    let holds = |node: &NodeId| world.keeps_confirmed(*node, &answer.key);
+    let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
+    let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+    write.guarantee = Some((answer.planned.epoch, answer.level));
+    write
 }

@@ -3,6 +3,7 @@
 use super::rules::{sentence, shown, shown_version};
 use super::watcher::believed;
 use crate::cluster::world::World;
+use crate::protocol::envelope::OperationId;
 use crate::ring::topology::TopologyRecord;
 use crate::storage::store::Store;
 use crate::types::{Entry, Key, NodeId, TokenRange, Version};
@@ -85,10 +86,24 @@ pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
         && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
 }
 
+/// Describes a running node that has an intent or a record of a transaction.
+pub fn unfinished_transaction(world: &World) -> Option<String> {
+    world.processes().find_map(|(node, process)| {
+        let (key, _) = process.replica().store().unfinished().pop_first()?;
+        Some(format!(
+            "{}: found an intent or a record under {}, expected none",
+            world.label(node),
+            key.bytes().escape_ascii()
+        ))
+    })
+}
+
 /// Returns the found and the expected state of a node that has work left.
 fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<(&'static str, &'static str)> {
     let Some(process) = world.process(node) else { return Some(("it down", "it up")) };
     let replica = process.replica();
+    // A sweep may wait for an absent node, and begin again.
+    let must_end = |operation| operation != OperationId::BACKGROUND || absent.is_empty();
     let rules = [
         (replica.topology_epoch() != world.topology.epoch(), "it at another epoch", "the newest epoch"),
         (
@@ -98,7 +113,7 @@ fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -
         ),
         (replica.is_recovering() && absent.is_empty(), "it recovering", "it restored"),
         (replica.has_foreign_data(), "keys that it does not own", "them handed over"),
-        (process.node.tasks().len() > 0, "an unfinished operation", "none"),
+        (process.node.operations().any(must_end), "an unfinished operation", "none"),
         (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "undelivered hints", "none"),
         (world.nodes.get(&node).is_some_and(|host| host.slow_until > world.now), "an unfinished commit", "none"),
     ];
@@ -113,7 +128,7 @@ fn is_log_too_long(world: &World, node: NodeId, store: &Store) -> bool {
     let bytes = store.stats().log_bytes;
     let young = YOUNG_SEGMENTS * u64::from(world.config.segment_bytes);
     let live = || {
-        let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.value.map_or(0, |value| value.len());
+        let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.data_bytes();
         let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
         // A floor may have been written once for each range of the ring.
         let floors = store.floors(&[TokenRange::ALL]).len();

@@ -288,6 +288,8 @@ impl Checkers {
             NodeEvent::Versioned { operation, key, entry, replicas } => {
                 self.on_version(world, node, *operation, key, entry, *replicas)
             }
+            NodeEvent::Blocked(operation) => self.on_blocked(*operation),
+            NodeEvent::Applied(answer) => self.on_applied(world, answer),
             NodeEvent::RolledBack { .. } => self.on_rollback_noticed(world, node),
             _ => {}
         }

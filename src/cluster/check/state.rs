@@ -248,9 +248,10 @@ const NEED_EVERY_EVENT: [(&str, &str); 12] = [
 ];
 
 /// Invariants whose check would change the cluster, or needs the histories of clients.
-const NEED_A_CAMPAIGN: [(&str, &str); 5] = [
+const NEED_A_CAMPAIGN: [(&str, &str); 6] = [
     ("KV-5", "quorum reads and writes are linearizable"),
     ("KV-14", "updates are linearizable too"),
+    ("KV-15", "transactions are serializable"),
     ("AV-2", "a healed cluster recovers by itself"),
     ("REP-3", "a read repairs the replicas of its key"),
     ("DET-1", "the same seed gives the same run"),

@@ -5,13 +5,13 @@
 
 use super::digest::NO_OPERATION;
 use super::trace::{REPAIRED, TAKEN_OVER, Trace, TraceEvent};
-use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{Error, EventReport, Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
 use crate::cluster::world::World;
 use crate::protocol::envelope::OperationId;
 use crate::types::{NodeId, Time};
 
 /// Every kind of event with its meaning, those of the control plane first.
-pub const EVENT_KINDS: [(&str, &str); 32] = [
+pub const EVENT_KINDS: [(&str, &str); 33] = [
     ("meet", "learns of a new member"),
     ("suspect", "suspects a member: its phi has reached 8, or another node suspects it"),
     ("refuted", "learns that a suspected member is alive"),
@@ -33,6 +33,7 @@ pub const EVENT_KINDS: [(&str, &str); 32] = [
     ("fault", "gets a fault (some faults affect all nodes)"),
     ("heal", "has a fault cleared (some faults affect all nodes)"),
     ("start", "coordinates an operation"),
+    ("phase", "begins a phase of a transaction"),
     ("answer", "answers the client"),
     ("replan", "replans an operation for a newer topology"),
     ("hint", "stores a hint for a replica that missed a write, or delivers or drops a hint"),
@@ -65,7 +66,10 @@ impl Trace {
             was_never_asked && coordinator.zip(world.find(label).ok()).is_some_and(is_dead)
         };
         let hints = self.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
+        let phases = self.latest(usize::MAX, None, Some("phase")).into_iter().filter(|event| event.number == id.0);
+        let phase = |event: &TraceEvent| TracedPhase { name: event.what, started: event.at, round_trips: event.digest };
         Ok(Explanation {
+            phases: phases.map(phase).collect(),
             taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
             hinted: world.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
@@ -141,7 +145,7 @@ impl TracedMessage {
 fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Option<String> {
     let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
     Some(match (kind, what) {
-        ("send" | "deliver" | "local" | "drop" | "cut" | "duplicate", _) if number != NO_OPERATION => {
+        ("send" | "deliver" | "local" | "drop" | "cut" | "duplicate" | "phase", _) if number != NO_OPERATION => {
             format!("#{}", number & !NO_OPERATION)
         }
         ("start" | "answer", _) => format!("#{number}"),

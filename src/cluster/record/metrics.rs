@@ -26,6 +26,7 @@ named_enum! {
         Put = "put",
         Get = "get",
         Delete = "del",
+        Transaction = "commit",
     }
 }
 
@@ -37,6 +38,7 @@ impl OperationKind {
             | ClientOp::Delete => OperationKind::Delete,
             ClientOp::Put { .. } | ClientOp::Change { .. } => OperationKind::Put,
             ClientOp::Get => OperationKind::Get,
+            ClientOp::Transaction(_) => OperationKind::Transaction,
         }
     }
 }
@@ -129,8 +131,11 @@ impl Metrics {
         let stores: Vec<_> = world.processes().map(|(_, process)| process.replica().store().stats()).collect();
         let losses =
             |all: &HiddenWrites| LossesReport { count: all.count, newest: loss_reports(world, all.newest.iter()) };
+        // Most sessions have no transactions.
+        let is_listed = |kind: &OperationKind| *kind != OperationKind::Transaction || of_kind(*kind).next().is_some();
+        let kinds = OperationKind::ALL.into_iter().filter(is_listed);
         MetricsReport {
-            operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
+            operations: kinds.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).collect(),
             nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
             in_flight: world.clients.counts().in_flight,
             messages: world.network.counts(),

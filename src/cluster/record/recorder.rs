@@ -180,6 +180,10 @@ impl Recorder {
         match event {
             NodeEvent::Maintained(is_done) => self.on_disk_work(world, !is_done),
             NodeEvent::Hint { target, key, end, .. } => self.on_hint(world, node, *target, key, *end),
+            &NodeEvent::Phase { operation: OperationId(op), phase, round_trips } => {
+                let event = || RecordedEvent::Phase { op, name: phase.name(), round_trips };
+                self.tape.push(GroupId::Operation(op), world.now, event);
+            }
             NodeEvent::RolledBack { .. } => self.is_state_stale = true,
             NodeEvent::Agent(AgentEvent::Elected { term }) => {
                 self.mark_node(world, node, "election", &format!("is elected leader of term {term}"));
@@ -298,6 +302,11 @@ impl Recorder {
         self.tape.start_operation(op, is_typed);
         if is_typed {
             self.typed_left -= 1;
+            if let ClientOp::Transaction(transaction) = &request.op {
+                for key in transaction.writes.keys().skip(1).take(TYPED_PER_COMMAND as usize) {
+                    self.follow(world, key, world.topology.replicas(key.token()).as_slice());
+                }
+            }
             self.follow(world, key, replicas);
         } else {
             self.logs.commits_left = 0;
@@ -326,7 +335,7 @@ impl Recorder {
             Err(
                 Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
             ) => (acks.clone(), None, None, None),
-            Err(_) => (Vec::new(), None, None, None),
+            Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None, None),
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
@@ -427,7 +436,8 @@ fn written(write: &WriteSummary) -> String {
 }
 
 fn operation_of(envelope: &Envelope) -> Option<u64> {
-    if let RequestId::Task { operation, .. } = envelope.request_id { Some(operation.0) } else { None }
+    let RequestId::Task { operation, .. } = envelope.request_id else { return None };
+    (operation != OperationId::BACKGROUND).then_some(operation.0)
 }
 
 /// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.

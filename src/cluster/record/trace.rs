@@ -42,7 +42,7 @@ pub struct TraceEvent {
     pub key: Option<Key>,
     /// A count, an epoch, or the number of an operation.
     pub number: u64,
-    /// A hash of the contents.
+    /// A hash of the contents; for a phase, its round trips.
     pub digest: u64,
     /// The version in a message. It is not hashed, since the digest covers it.
     pub version: Option<Version>,
@@ -126,8 +126,8 @@ pub const REPAIRED: &str = "repaired";
 /// The trace's words for a change that passes to a new leader.
 pub const TAKEN_OVER: &str = "taken over";
 /// The kinds of events that every operation causes.
-const ROUTINE_KINDS: [&str; 11] =
-    ["start", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
+const ROUTINE_KINDS: [&str; 12] =
+    ["start", "phase", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
 /// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
 pub const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.

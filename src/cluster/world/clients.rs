@@ -44,7 +44,7 @@ impl World {
     /// Schedules timeouts for the clients of a coordinator that has died or is paused.
     pub(crate) fn orphan_clients_of(&mut self, node: NodeId) {
         for (id, started) in self.clients.of(node) {
-            let deadline = started.plus(self.config.timeout);
+            let deadline = started.plus(self.clients.open[&id].request.op.timeout(self.config.timeout));
             self.queue.schedule(deadline.max(self.now), SimEvent::ClientTimeout(id));
         }
     }

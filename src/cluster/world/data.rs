@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::World;
 use crate::api::{Error, Placement, StoredKeys};
 use crate::node::{MergedScan, list_page};
+use crate::protocol::transaction::is_committed;
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::types::{Entry, Key, KeyCounts, NodeId, Token, TokenRange, Value, Version};
@@ -118,8 +119,24 @@ impl World {
         }
 
         // Tombstones are dropped only after the merge, so that one hides the older values on other nodes.
-        let visible = MergedScan::of_pages(listings).filter(|newest| newest.visible);
+        let visible = MergedScan::of_pages(listings).filter(|newest| self.has_value(newest));
         StoredKeys { keys: visible.map(|newest| newest.key).collect(), copies }
+    }
+
+    /// Returns true if the key has a value, given its newest listing. The intent of a committed transaction counts.
+    fn has_value(&self, listed: &KeyListing) -> bool {
+        let newest = |key: &Key| {
+            let entries = self.nodes.keys().filter_map(|node| self.store(*node)?.peek(key).ok()?);
+            entries.max_by_key(|entry| entry.version)
+        };
+        let committed = || {
+            let intent = newest(&listed.key)?.intent()?.clone();
+            is_committed(&newest(&Key::record(intent.transaction))?.value?).then_some(intent)
+        };
+        match listed.has_intent.then(committed).flatten() {
+            Some(intent) => intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now),
+            None => listed.visible,
+        }
     }
 
     /// Returns the version of each key on a node that is up, including tombstones.
@@ -179,7 +196,8 @@ impl World {
         }
 
         // From `next` on, the page of some node is incomplete, and a newer version or a tombstone may be missing.
-        let is_wanted = |listed: &KeyListing| listed.visible && next.is_none_or(|next| listed.key.token() < next);
+        let is_wanted =
+            |listed: &KeyListing| self.has_value(listed) && next.is_none_or(|next| listed.key.token() < next);
         (merged.into_iter().filter(is_wanted).map(|listed| listed.key).collect(), next)
     }
 

@@ -103,6 +103,11 @@ fn request_name(request: &Request) -> &'static str {
     match request {
         Request::Put { origin: Origin::Hint, .. } => "hint",
         Request::Put { origin: Origin::ReadRepair, .. } => "write back",
+        Request::Put { key, origin: Origin::Accept, .. } if key.is_record() => "accept record",
+        Request::Put { key, .. } if key.is_record() => "put record",
+        Request::Prepare { key, .. } if key.is_record() => "prepare record",
+        Request::Get { key, .. } if key.is_record() => "get record",
+        Request::Put { entry, origin: Origin::Accept, .. } if entry.intent().is_some() => "accept intent",
         Request::Put { origin: Origin::Accept, .. } => "accept",
         Request::Prepare { .. } => "prepare",
         Request::Put { entry, .. } if entry.value.is_none() => "put tombstone",

@@ -26,6 +26,10 @@ pub enum Command {
     ExplainPut { key: Vec<u8>, value: Vec<u8>, options: RequestOptions, verbose: bool },
     /// `explain get KEY`
     ExplainGet { key: Vec<u8>, options: RequestOptions, verbose: bool },
+    /// `explain incr KEY [N]`, and `explain put KEY VALUE` with a condition
+    ExplainChange { key: Vec<u8>, change: KeyChange, options: RequestOptions, verbose: bool },
+    /// A command that begins or ends a transaction.
+    Transaction(TransactionCommand),
     /// `put KEY VALUE`
     Put { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
     /// `get KEY [-q]`. With `quiet` only the value is printed.
@@ -118,6 +122,21 @@ pub enum Command {
     Exit,
 }
 
+/// A command that begins or ends a transaction. Without a `name`, the last three act on the current one.
+#[derive(Clone, Debug)]
+pub enum TransactionCommand {
+    /// `begin [NAME]`
+    Begin { name: Option<String> },
+    /// `switch [NAME]`. Without a name, later commands belong to no transaction.
+    Switch { name: Option<String> },
+    /// `abort [NAME]`
+    Abort { name: Option<String> },
+    /// `commit [NAME]`
+    Commit { name: Option<String>, options: RequestOptions },
+    /// `explain commit [NAME]`
+    Explain { name: Option<String>, options: RequestOptions, verbose: bool },
+}
+
 /// A command that breaks the network, a clock, a disk or a process, or repairs it.
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
@@ -155,6 +174,7 @@ impl Command {
             | Command::Change { key, .. }
             | Command::Exists { key, .. }
             | Command::ExplainPut { key, .. }
+            | Command::ExplainChange { key, .. }
             | Command::ExplainGet { key, .. }
             | Command::Ring { key: Some(key), .. }
             | Command::Where { key, .. } => vec![key],
@@ -184,6 +204,9 @@ impl Command {
             | Command::Fill { options, .. }
             | Command::Load { options, .. }
             | Command::Dump { options, .. }
+            | Command::Transaction(TransactionCommand::Commit { options, .. })
+            | Command::Transaction(TransactionCommand::Explain { options, .. })
+            | Command::ExplainChange { options, .. }
             | Command::ExplainPut { options, .. }
             | Command::ExplainGet { options, .. } => options.via.iter_mut().collect(),
             Command::AddNode { via: node, .. }

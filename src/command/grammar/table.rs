@@ -1,7 +1,7 @@
 //! The table of all commands. Within a group, `help all` lists them in this order.
 
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
-use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, Spec, level};
+use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, Spec, TransactionCommand, level};
 use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
@@ -11,7 +11,7 @@ use crate::types::KeyChange;
 pub static SPECS: &[Spec] = &[
     command(Data, "put", "write a key", &[KEY, VALUE])
         .aliases(&["set"])
-        .flags(&[TTL, CONSISTENCY, VIA, IF, switch("--if-absent", "only if the key has no value"), IF_VERSION])
+        .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION])
         .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3. The output begins with the first replica that has stored it, in brackets.")
         .example("put apple 1")
         .build(|args| {
@@ -42,6 +42,24 @@ pub static SPECS: &[Spec] = &[
             let change = KeyChange::Increment(args.optional(|text| text.parse().ok()).unwrap_or(1));
             Ok(Command::Change { key, change, options: args.request() })
         }),
+    command(Data, "begin", "begin a transaction over several keys", &[TRANSACTION])
+        .summary("Begins a transaction. The commands on keys that follow belong to it: their writes take effect together at commit, or not at all. Several transactions can be open at once: see switch.")
+        .example("begin")
+        .build(|args| Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))),
+    command(Data, "commit", "make a transaction's writes, unless its reads are out of date", &[TRANSACTION])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Makes all writes of the current transaction, or of NAME, at one moment. If a key that it has read has changed since, it writes nothing. Either way the transaction ends.")
+        .example("begin; mput a 1 b 2; commit")
+        .build(|args| Ok(Command::Transaction(TransactionCommand::Commit { name: args.optional_text(), options: args.request() }))),
+    command(Data, "abort", "drop a transaction's writes", &[TRANSACTION])
+        .aliases(&["rollback"])
+        .summary("Ends the current transaction, or NAME, and writes nothing.")
+        .example("begin; put a 1; abort")
+        .build(|args| Ok(Command::Transaction(TransactionCommand::Abort { name: args.optional_text() }))),
+    command(Data, "switch", "go on in another open transaction, or outside any", &[TRANSACTION])
+        .summary("Makes NAME the current transaction, so that you can interleave several. Without NAME, the commands that follow belong to none; the transactions stay open.")
+        .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
+        .build(|args| Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))),
     command(Data, "fill", "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes the keys key1 to keyN, one after the other, with the values value1 to valueN. N is at most 1,000,000.")
@@ -133,9 +151,9 @@ pub static SPECS: &[Spec] = &[
     command(Ring, "repair", "make all replicas equal", &[])
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
         .build(|_| Ok(Command::Repair)),
-    command(Look, "explain", "run a put or a get, and show its messages", &[required("put|get", ArgKind::Operation), KEY, optional("VALUE", ArgKind::Value)])
-        .flags(&[TTL, CONSISTENCY, VIA, VERBOSE])
-        .summary("Runs a put or a get and shows every message: when it was sent, and when it arrived.")
+    command(Look, "explain", "run a put or a get, and show its messages", &[required("put|get|incr|commit", ArgKind::Operation), optional("KEY", ArgKind::Key), optional("VALUE", ArgKind::Value)])
+        .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION, VERBOSE])
+        .summary("Runs a put, a get or an incr, and shows every message: when it was sent, and when it arrived. For a commit it shows the phases, and with --verbose the messages.")
         .example("explain put apple 1")
         .build(build_explain),
     command(Look, "nodes", "show which nodes are up", &[]).summary("Lists the nodes and their state.").build(|_| Ok(Command::Nodes)),
@@ -459,17 +477,35 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
 }
 
 fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
-    let is_put = args.text()? == "put";
-    let key = args.bytes()?;
+    let operation = args.text()?;
     let options = args.request();
     let verbose = args.has(VERBOSE.name);
-    match args.optional_bytes() {
-        Some(value) if is_put => Ok(Command::ExplainPut { key, value, options, verbose }),
-        None if is_put => Err(args.missing("VALUE")),
-        Some(value) => Err(args.extra(&value)),
-        None if options.ttl.is_some() => Err(args.bad_flag(TTL.name, "applies only to put")),
-        None => Ok(Command::ExplainGet { key, options, verbose }),
+    if operation != "put"
+        && let Some(flag) = [TTL, IF, IF_ABSENT, IF_VERSION].iter().find(|flag| args.has(flag.name))
+    {
+        return Err(args.bad_flag(flag.name, "applies only to put"));
     }
+
+    Ok(match (operation.as_str(), args.optional_bytes(), args.optional_bytes()) {
+        ("get" | "commit", _, Some(extra)) => return Err(args.extra(&extra)),
+        ("commit", name, None) => {
+            let name = name.map(|name| escape::abbreviated(&name));
+            Command::Transaction(TransactionCommand::Explain { name, options, verbose })
+        }
+        (_, None, _) => return Err(args.missing("KEY")),
+        ("get", Some(key), None) => Command::ExplainGet { key, options, verbose },
+        ("incr", Some(key), by) => {
+            let by = by.unwrap_or_else(|| "1".into());
+            let number = str::from_utf8(&by).ok().and_then(|text| text.parse().ok());
+            let change = KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
+            Command::ExplainChange { key, change, options, verbose }
+        }
+        (_, Some(_), None) => return Err(args.missing("VALUE")),
+        (_, Some(key), Some(value)) => match args.write(key.clone(), Some(value.clone()))? {
+            Command::Change { change, .. } => Command::ExplainChange { key, change, options, verbose },
+            _ => Command::ExplainPut { key, value, options, verbose },
+        },
+    })
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.
@@ -555,6 +591,8 @@ const WEIGHT: Flag =
 const TTL: Flag =
     option("--ttl", required("D", ArgKind::Lifetime), "time to live, after which the key expires: 10ms, 5s, 2m");
 const IF: Flag = option("--if", required("OLD", ArgKind::Value), "only if the key has this value: see help cas");
+const IF_ABSENT: Flag = switch("--if-absent", "only if the key has no value");
+const TRANSACTION: Argument = optional("NAME", ArgKind::Transaction);
 const IF_VERSION: Flag = option("--if-version", required("V", ArgKind::Version), "only if its value has this version");
 const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
 const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
@@ -584,5 +622,5 @@ const TRIALS: Flag = setting("--trials", "N", "random writes and reads for each 
 /// Lists the kinds by subject: control plane, ring changes, processes and faults, operations, messages, disks.
 const EVENT_KINDS_NAMED: &str = "shows only this kind: meet, suspect, refuted, dead, return, raise, left, removed, elect, \
                                  depose; stage, change, add, remove, stop; open, kill, restart, fault, heal; \
-                                 start, answer, replan, hint; send, deliver, local, drop, cut, duplicate; \
+                                 start, phase, answer, replan, hint; send, deliver, local, drop, cut, duplicate; \
                                  commit, upkeep";

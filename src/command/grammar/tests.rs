@@ -28,7 +28,7 @@ fn every_command_parses_with_all_arguments() {
     let sample = |kind| match kind {
         ArgKind::Node | ArgKind::NewNode => "node1",
         ArgKind::Duration | ArgKind::Lifetime => "5s",
-        ArgKind::Count => "3",
+        ArgKind::Count | ArgKind::Transaction => "3",
         ArgKind::Integer => "-3",
         ArgKind::Version => "1004210.1.0",
         ArgKind::Weight => "0.5",

@@ -1,19 +1,28 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
 use super::{TextWriter, metrics, ring};
-use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{Explanation, MessageEnd, OpReport, TracedMessage, TracedPhase};
 use crate::command::escape;
-use crate::command::numbers::timespan;
+use crate::command::numbers::{counted, timespan};
+use crate::protocol::transaction::Phase;
 use crate::types::Time;
 
-/// Explains a put of the value `put`, or a get.
-pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, trace: &Explanation, verbose: bool) {
+/// Explains an `operation` on `key`, such as a put of the value `put`; or the commit of the transaction called `key`.
+pub(super) fn explained(
+    out: &mut TextWriter,
+    operation: &str,
+    key: &[u8],
+    put: Option<&[u8]>,
+    trace: &Explanation,
+    verbose: bool,
+) {
     let Explanation { placement, coordinator, messages, .. } = trace;
     let replicas = &placement.replicas;
 
-    match put {
-        Some(value) => out.lead(&format!("PUT {} = {}", escape::word(key), escape::abbreviated(value))),
-        None => out.lead(&format!("GET {}", escape::word(key))),
+    let value = put.map_or(String::new(), |value| format!(" = {}", escape::abbreviated(value)));
+    out.lead(&format!("{} {}{value}", operation.to_uppercase(), escape::word(key)));
+    if operation == "commit" {
+        return explained_commit(out, trace, verbose);
     }
     if verbose {
         out.line(&ring::hash_line(placement));
@@ -27,6 +36,12 @@ pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, tr
     for node in &trace.taken_for_dead {
         out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
     }
+    if !trace.phases.is_empty() {
+        out.line("it has met the intent of a transaction, and resolved that first:");
+        phases(out, trace);
+    } else if messages.iter().any(|message| message.what == "prepare") {
+        out.line("an update takes 2 round trips: prepare reserves the key and reads it, accept writes it");
+    }
     outcome(out, trace, verbose);
 
     // The replicas that are believed to be down have been named above.
@@ -38,6 +53,39 @@ pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, tr
     if messages.iter().any(|message| message.end == MessageEnd::InFlight) {
         out.dim("some messages are still on their way; advance 1s delivers them");
     }
+}
+
+/// A commit has dozens of messages, so they are drawn only if `verbose`.
+fn explained_commit(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
+    out.line(&format!("coordinator {}", trace.coordinator));
+    out.line("");
+    if verbose {
+        diagram(out, &participants(trace), &trace.messages, trace.started, out.style.width);
+        out.line("");
+    }
+    phases(out, trace);
+    out.line("");
+    outcome(out, trace, verbose);
+    if trace.phases.iter().any(|phase| phase.name == Phase::PlaceIntents.name()) {
+        out.dim("an intent is a new value beside the old one; the record decides whether the intents count");
+    } else if trace.answer.is_ok() {
+        out.dim("only a transaction that writes, and names several keys, needs intents and a record");
+    }
+}
+
+/// Lists the phases of a transaction. A message counts for the phase in which it was sent.
+fn phases(out: &mut TextWriter, trace: &Explanation) {
+    let ends =
+        trace.phases.iter().skip(1).map(|next| next.started).chain([trace.started.plus(trace.took).plus(Time(1))]);
+    let rows = trace.phases.iter().zip(ends).map(|(TracedPhase { name, started, round_trips }, end)| {
+        let is_in_phase =
+            |message: &&TracedMessage| message.from != message.to && (*started..end).contains(&message.sent);
+        let messages = trace.messages.iter().filter(is_in_phase).count();
+        [name.to_string(), round_trips.to_string(), timespan(end.since(*started)), messages.to_string()]
+    });
+    // The full titles need 49 columns.
+    let titles = if out.style.width < 49 { ["trips", "sent"] } else { ["round trips", "messages"] };
+    out.table(["phase", titles[0], "time", titles[1]], 1, rows);
 }
 
 /// Draws `messages` across the lifelines of `nodes`, which must include every sender and receiver.
@@ -142,7 +190,10 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
             let all = write.replicas.len();
             let have = if write.acks.len() == 1 { "has" } else { "have" };
             out.line(&format!("acknowledged after {took}: {} {have} it", quorum(&write.acks, all, write.needed)));
-            overlap(out, write.needed, trace.levels.read.need(all), all);
+            match &write.value {
+                Some(value) => out.line(&format!("the value is now {}", escape::abbreviated(value))),
+                None => overlap(out, write.needed, trace.levels.read.need(all), all),
+            }
 
             for node in &trace.hinted {
                 out.line(&format!("{} keeps a hint, and delivers the write when {node} is back", trace.coordinator));
@@ -174,6 +225,13 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
             if !read.repaired.is_empty() {
                 out.line(&format!("repaired before the answer: {}", read.repaired.join(" ")));
             }
+        }
+        Ok(OpReport::Committed(_)) => {
+            let round_trips = trace.phases.iter().map(|phase| phase.round_trips).sum();
+            out.line(&format!(
+                "committed after {took} and {}, not counting retries",
+                counted(round_trips, "round trip")
+            ));
         }
         Err(error) => out.failure(&error.diagnostic()),
     }

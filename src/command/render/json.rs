@@ -13,12 +13,12 @@ use crate::api::{
     CheckReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport, LeaderReport, LostWrite,
     MemberViewReport, MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, Placement, PlannedTraffic,
     ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage,
-    WriteReport, WriteSummary,
+    TracedPhase, WriteReport, WriteSummary,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyResult, Response};
+use crate::command::response::{KeyAccess, KeyResult, Response, TransactionResponse};
 use crate::history::{Action, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
@@ -84,7 +84,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Planned(plan) => ring_plan(plan),
         Response::Removed { nodes, pairs, took, .. } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
         Response::Repaired(report) => repair(report, base),
-        Response::Explained { key, put, explanation, .. } => explained(key, put.as_deref(), explanation),
+        Response::Explained { operation, key, put, explanation, .. } => explained(operation, key, put, explanation),
+        Response::Transaction(response) => transaction(response, base),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
@@ -245,37 +246,65 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
 }
 
-fn copy(ReplicaCopy { node, state, value, version }: &ReplicaCopy) -> Value {
+fn copy(ReplicaCopy { node, state, value, version, intent }: &ReplicaCopy) -> Value {
     let version = json!({ "version": version.map(|version| version.to_string()) });
-    merge([json!({ "node": node, "state": state.name() }), value_or_null(value.as_deref()), version])
+    let intent = optional("intent", intent.as_ref().map(|new| value_or_null(new.as_deref())));
+    merge([json!({ "node": node, "state": state.name() }), value_or_null(value.as_deref()), version, intent])
 }
 
 fn location(Placement { hash, token, replicas }: &Placement) -> Value {
     json!({ "hash": hex(*hash), "token": hex(*token), "replicas": replicas })
 }
 
-fn explained(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Value {
-    let operation = json!({ "operation": if put.is_some() { "put" } else { "get" } });
+fn transaction(response: &TransactionResponse, base: TimeBase) -> Value {
+    let access = |KeyAccess { key, value, is_write }: &KeyAccess| {
+        merge([bytes("key", key), value_or_null(value.as_deref()), json!({ "write": is_write })])
+    };
+    match response {
+        TransactionResponse::Begun { name } => json!({ "transaction": name }),
+        TransactionResponse::Switched { name, open } => json!({ "transaction": name, "open": open }),
+        TransactionResponse::Accessed { name, accesses, .. } => {
+            json!({ "transaction": name, "keys": list(accesses, access) })
+        }
+        TransactionResponse::Committed { name, reads, writes, took, current } => {
+            json!({ "transaction": name, "reads": reads, "writes": writes, "current": current, base.field(): took })
+        }
+        TransactionResponse::Aborted { name, writes, current } => {
+            json!({ "transaction": name, "writes": writes, "current": current })
+        }
+    }
+}
+
+fn explained(operation: &str, key: &[u8], put: &Option<Vec<u8>>, trace: &Explanation) -> Value {
+    let subject = match operation {
+        "commit" => merge([bytes("transaction", key), json!({ "operation": operation })]),
+        _ => merge([bytes("key", key), json!({ "operation": operation }), location(&trace.placement)]),
+    };
+    let phase = |TracedPhase { name, started, round_trips }: &TracedPhase| {
+        let started = started.since(trace.started);
+        json!({ "name": name, "started_us": started, "round_trips": round_trips })
+    };
     let route = json!({
         "coordinator": trace.coordinator, "messages": list(&trace.messages, |message| traced(message, trace)),
         "taken_for_dead": trace.taken_for_dead, "hinted": trace.hinted,
     });
 
     let outcome = match &trace.answer {
-        Ok(OpReport::Written(WriteReport { acks, needed, version, .. })) => {
+        Ok(OpReport::Written(WriteReport { acks, needed, version, value, .. })) => {
             let quorum = json!({ "acks": acks, "needed": needed, "version": version.to_string() });
-            merge([bytes("value", put.unwrap_or_default()), quorum])
+            merge([bytes("value", put.as_deref().or(value.as_deref()).unwrap_or_default()), quorum])
         }
         Ok(OpReport::Read(ReadReport { value, acks, needed, version, repaired, .. })) => {
             let version = version.map(|version| version.to_string());
             let quorum = json!({ "acks": acks, "needed": needed, "version": version, "repaired": repaired });
             merge([value_or_null(value.as_deref()), quorum])
         }
+        Ok(OpReport::Committed(_)) => Value::Null,
         Err(error) => cluster_error(error),
     };
 
     let took = json!({ "virtual_us": trace.took });
-    merge([bytes("key", key), operation, location(&trace.placement), route, outcome, took])
+    merge([subject, route, optional("phases", list(&trace.phases, phase)), outcome, took])
 }
 
 /// Describes a message. Its times count from the start of the operation.

@@ -104,9 +104,10 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
     }
 
     let newest = copies.iter().filter_map(|copy| copy.version).max();
-    let rows = copies.iter().enumerate().map(|(nth, ReplicaCopy { node, state, value, version })| {
+    let rows = copies.iter().enumerate().map(|(nth, ReplicaCopy { node, state, value, version, intent })| {
         let holds = match (state, value) {
             (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
+            (CopyState::Deleted, _) if intent.is_some() => "(nothing)".to_owned(),
             (CopyState::Deleted, _) => "(deleted: a tombstone)".to_owned(),
             (CopyState::Expired, _) => "(expired)".to_owned(),
             (CopyState::Arriving, _) => "(a write is on its way)".to_owned(),
@@ -121,6 +122,11 @@ pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verb
         // `None` is less than any version, so a replica that lacks the key is out of date too.
         if !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest {
             remarks.push("out of date".to_owned());
+        }
+        match intent {
+            Some(Some(new)) => remarks.push(format!("intent to put {}", escape::abbreviated(new))),
+            Some(None) => remarks.push("intent to delete".to_owned()),
+            None => {}
         }
         if verbose && let Some(version) = version {
             remarks.push(format!("version {version}"));

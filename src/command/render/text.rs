@@ -3,7 +3,7 @@
 use super::writer::TEXT_WIDTH;
 use super::{
     TextStyle, TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring,
-    ring_change, show, verdict,
+    ring_change, show, transaction, verdict,
 };
 use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
@@ -51,9 +51,10 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Planned(plan) => ring_change::planned(out, plan),
         Response::Removed { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
         Response::Repaired(report) => ring_change::repaired(out, report),
-        Response::Explained { key, put, explanation, verbose } => {
-            explain::explained(out, key, put.as_deref(), explanation, *verbose)
+        Response::Explained { operation, key, put, explanation, verbose } => {
+            explain::explained(out, operation, key, put.as_deref(), explanation, *verbose)
         }
+        Response::Transaction(response) => transaction::text(out, response),
         Response::Put(response) => put(out, response),
         Response::Get { read, quiet } => get(out, read, *quiet),
         Response::Deleted(report) => deleted(out, report),
@@ -219,12 +220,7 @@ fn needed(needed: usize, replicas: &[String]) -> String {
 }
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
-    match &read.value {
-        // A terminal would obey control characters in a value. A pipe gets the exact bytes.
-        Some(value) if out.style.terminal => out.row(&escape::escaped(value)),
-        Some(value) => out.raw(value),
-        None => out.line("(nil)"),
-    }
+    out.value(read.value.as_deref());
     if !quiet {
         read_details(out, read);
     }

@@ -89,6 +89,16 @@ impl TextWriter {
         }
     }
 
+    /// Adds a value that was read, or `(nil)`.
+    pub(super) fn value(&mut self, value: Option<&[u8]>) {
+        match value {
+            // A terminal would obey control characters in a value. A pipe gets the exact bytes.
+            Some(value) if self.style.terminal => self.row(&escape::escaped(value)),
+            Some(value) => self.raw(value),
+            None => self.line("(nil)"),
+        }
+    }
+
     /// Adds a value and a line end without escaping. Never use this for a terminal.
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);

@@ -56,6 +56,11 @@ impl RunningOp {
         self.state.level
     }
 
+    /// See [`Operation::floor`].
+    pub fn floor(&self) -> Version {
+        self.operation.floor()
+    }
+
     /// Takes the outcome. An operation that was not run has changed nothing, and counts as failed.
     pub fn take_outcome(&mut self) -> Result<Outcome, Unavailable> {
         let not_run = || Ok(Outcome::Failed(MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));

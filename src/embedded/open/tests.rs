@@ -288,6 +288,76 @@ fn clear_data_is_crash_atomic() {
     }
 }
 
+/// Returns a store with four keys, and its disks.
+fn store_for_transaction() -> (KeyValueStore, Arc<FaultyDisk>, MemoryDisk) {
+    let memory = MemoryDisk::new();
+    let faulty = Arc::new(FaultyDisk::new(Arc::new(memory.clone())));
+    let store = store_on(Arc::clone(&faulty) as Arc<dyn Disk>, SyncPolicy::Always);
+    ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
+    store.set_many((0..4).map(|key| (format!("old{key}"), "x"))).unwrap();
+    (store, faulty, memory)
+}
+
+fn rename_all(store: &KeyValueStore) -> Result<(), crate::Error> {
+    store.transaction(|txn| {
+        (0..4).try_for_each(|key| txn.remove(format!("old{key}")).and(txn.set(format!("new{key}"), "x")))
+    })
+}
+
+/// Checks that all keys are renamed or none, and that this fits the transaction's `result`.
+fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), crate::Error>, when: &str) {
+    let count = |prefix: &str| (0..4).filter(|key| store.exists(format!("{prefix}{key}")).unwrap()).count();
+    let fits = match ((count("old"), count("new")), result) {
+        ((0, 4), Ok(())) | ((4, 0), Err(_)) => true,
+        ((0, 4), Err(error)) => error.is_indeterminate(),
+        _ => false,
+    };
+    assert!(fits, "{when}: {} old and {} new keys after {result:?}", count("old"), count("new"));
+}
+
+#[test]
+fn transaction_is_crash_atomic() {
+    for step in 0.. {
+        let (store, faulty, memory) = store_for_transaction();
+        let crash_at = faulty.steps() + step;
+        faulty.crash_at(crash_at, CrashEffect::Nothing);
+        let result = rename_all(&store);
+        if result.is_ok() && faulty.steps() < crash_at {
+            break;
+        }
+        drop(store);
+
+        for image in [memory.after_kill(), memory.after_power_loss()] {
+            let store = reopen(Arc::new(image), SyncPolicy::Always).unwrap();
+            assert_all_or_nothing(&store, &result, &format!("crash at step {step}"));
+            assert_eq!(store.len(), 4);
+            assert!(store.inner().driver.nodes().iter().all(|replica| !replica.store().has_unfinished()));
+        }
+    }
+}
+
+#[test]
+fn transaction_is_atomic_on_a_full_disk() {
+    for room in (0..).step_by(150) {
+        let (store, faulty, memory) = store_for_transaction();
+        faulty.set_room(Some(room));
+        let result = rename_all(&store);
+        let is_finished = store.inner().driver.nodes().iter().all(|replica| replica.store().failure().is_none());
+        // As after a put that has failed, a read may have to write back, and find no room for that.
+        let is_readable = (0..4).all(|key| store.get_many([format!("old{key}"), format!("new{key}")]).is_ok());
+        if is_readable {
+            assert_all_or_nothing(&store, &result, &format!("room for {room} bytes"));
+        }
+        drop(store);
+
+        let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Always).unwrap();
+        assert_all_or_nothing(&store, &result, &format!("reopened after room for {room} bytes"));
+        if is_finished {
+            break;
+        }
+    }
+}
+
 #[test]
 fn reopen_hands_off_foreign_keys() {
     let memory = MemoryDisk::new();

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use super::connection::{Connection, Reply, UNEXPECTED};
 use super::slots::{SlotMap, field, normalized};
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
-use crate::engine::adapter::{Access, Answer, Client, Endpoint, NodeView, Request, error, refused, unconfirmed};
+use crate::engine::adapter::{
+    Access, Answer, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed, unsupported,
+};
+use crate::types::{Condition, KeyChange, Unchanged, Value, Version};
 
 pub struct ValkeyClient {
     access: Arc<Access>,
@@ -171,18 +174,26 @@ fn attempt(
     if is_asking {
         connection.ask(&["ASKING"])?;
     }
-    let reply = connection.send(&command(request), request.is_write())?;
+    let reply = connection.send(&command(request)?, request.is_write())?;
     if reads_any_copy {
         connection.send(&["READWRITE"], false)?;
     }
 
     let existed = match &reply {
+        Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
+            return Err(Error::unchanged(request.key, Unchanged::NotANumber));
+        }
         Reply::Error(why) => {
             let [kind @ ("MOVED" | "ASK"), _slot, address] = why.split(' ').collect::<Vec<_>>()[..] else {
                 return Err(connection.refusal(why));
             };
             let to = access.endpoint_at(&normalized(address, &connection.node));
             return Ok(Attempt::Redirected { to, is_temporary: kind == "ASK" });
+        }
+        // Only the script answers with a list: the value that it has found, if any.
+        Reply::Array(found) => {
+            let found = found.first().and_then(bulk).map(|value| (value.into(), Version::ZERO));
+            return Err(Error::unchanged(request.key, Unchanged::Condition(found)));
         }
         Reply::Integer(deleted) => *deleted > 0,
         Reply::Null => request.only_if_absent,
@@ -192,23 +203,52 @@ fn attempt(
         wait_for_replicas(connection, access, needed)?;
     }
     let acks = vec![connection.node.name.clone()];
-    Ok(Attempt::Done(Answer { value: bulk(&reply).map(Into::into), existed, acks, needed, replicas: Vec::new() }))
+    let value = match (request.action, &reply) {
+        (KeyAction::Change(KeyChange::Increment(_)), Reply::Integer(sum)) => Some(sum.to_string().as_bytes().into()),
+        (KeyAction::Change(_), _) => request.action.value().cloned(),
+        _ => bulk(&reply).map(Into::into),
+    };
+    Ok(Attempt::Done(Answer { value, existed, acks, needed, ..Answer::default() }))
 }
 
-fn command(request: &Request) -> Vec<Vec<u8>> {
+fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
     let key = request.key.bytes().to_vec();
-    let KeyAction::Put(value) = request.action else {
-        return vec![if request.is_write() { "DEL" } else { "GET" }.into(), key];
+    let write = |value: Option<&Value>| {
+        let Some(value) = value else { return vec!["DEL".into(), key.clone()] };
+        let mut words = vec!["SET".into(), key.clone(), value.to_vec()];
+        if let Some(ttl) = request.ttl {
+            words.extend(["PX".into(), ttl.0.div_ceil(1_000).to_string().into()]);
+        }
+        if request.only_if_absent {
+            words.push("NX".into());
+        }
+        words
     };
-    let mut words = vec!["SET".into(), key, value.to_vec()];
-    if let Some(ttl) = request.ttl {
-        words.extend(["PX".into(), ttl.0.div_ceil(1_000).to_string().into()]);
-    }
-    if request.only_if_absent {
-        words.push("NX".into());
-    }
-    words
+    Ok(match request.action {
+        KeyAction::Get => vec!["GET".into(), key],
+        KeyAction::Put(value) => write(Some(value)),
+        KeyAction::Delete => write(None),
+        KeyAction::Change(KeyChange::Increment(by)) => vec!["INCRBY".into(), key, by.to_string().into()],
+        KeyAction::Change(KeyChange::Write { value, condition }) => {
+            let (test, expected) = match condition {
+                Condition::Absent => ("absent", &[][..]),
+                Condition::Present => ("present", &[][..]),
+                Condition::Value(expected) => ("equal", &expected[..]),
+                Condition::Version(_) => return Err(unsupported("a key has no version here", "use --if OLD")),
+            };
+            let script = ["EVAL".into(), WRITE_IF.into(), "1".into(), key.clone(), test.into(), expected.to_vec()];
+            script.into_iter().chain(write(value.as_ref())).collect()
+        }
+        KeyAction::Transaction(_) => return Err(no_transactions()),
+    })
 }
+
+/// Runs the command from the third argument on, if the key passes the test. Otherwise it returns a list of the key's value.
+/// `SET IFEQ` would need Valkey 8.1, and Redis 7 has none.
+const WRITE_IF: &str = "local old = redis.call('GET', KEYS[1]) \
+    local holds = { absent = not old, present = old, equal = old == ARGV[2] } \
+    if holds[ARGV[1]] then return redis.call(unpack(ARGV, 3)) end \
+    return { old }";
 
 /// Sends WAIT, which covers the earlier writes of the same connection. If it fails, they stay written on the primary.
 fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize) -> Result<(), Error> {

@@ -137,7 +137,7 @@ impl Replica {
             last_position = last_position.max(position);
 
             // An expired value counts too, because clocks disagree about expiry.
-            let Some(value) = &entry.value else { continue };
+            let Some(value) = entry.value.as_ref().filter(|_| !key.is_hidden()) else { continue };
             let size = (key.bytes().len() + value.len()) as u64;
             arrived += 1;
             bytes += size;

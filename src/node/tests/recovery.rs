@@ -26,7 +26,7 @@ impl Net {
         self.start(id, Arc::new(Topology::empty(3, 16)), None);
     }
 
-    fn join(&mut self, id: u32) {
+    pub(super) fn join(&mut self, id: u32) {
         self.start(id, Arc::new(Topology::empty(3, 16)), Some(1));
         let (now, leader) = (self.now(), self.leader());
         self.node(leader).change_ring(&now, Change::Add(member(id))).unwrap();

@@ -56,6 +56,21 @@ fn ballot_survives_a_power_loss() {
 }
 
 #[test]
+fn ballot_outlives_a_put() {
+    let mut net = Net::of(1, 1);
+    net.prepare(1, 20).unwrap();
+    assert_eq!([30, 10].map(|time| net.store(1, entry("plain", time), Origin::Client).unwrap()), [at(20); 2]);
+}
+
+#[test]
+fn joining_node_copies_the_ballot() {
+    let mut net = Net::of(1, 1);
+    net.prepare(1, 20).unwrap();
+    net.join(2);
+    assert_eq!(net.store(2, entry("late", 10), Origin::Client).unwrap(), at(20));
+}
+
+#[test]
 fn floor_takes_over_from_a_ballot() {
     let mut net = Net::of(1, 1);
     net.prepare(1, 20).unwrap();
@@ -149,6 +164,20 @@ fn dead_coordinator_blocks_no_request() {
     let increment = net.begin_increment(3);
     assert!(matches!(net.await_answer(increment), Ok(Outcome::Stored { .. })));
     assert_eq!(net.value(3, "apple").as_deref(), Some("6"));
+}
+
+#[test]
+fn large_entry_is_not_asked_for_again_and_again() {
+    let prepares = |bytes: usize| {
+        let mut net = Net::of(3, 1);
+        assert!(net.put(1, "apple", &"1".repeat(bytes), Level::All));
+        net.begin_increment(1);
+        let end = net.monotonic.plus(Time(900_000));
+        let is_prepare = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Prepare { .. }));
+        net.hold_until(is_prepare, |net| net.monotonic >= end).len()
+    };
+    assert!(prepares(1) > 30);
+    assert_eq!(prepares(8 << 20), 2);
 }
 
 #[test]

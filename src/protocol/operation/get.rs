@@ -128,6 +128,11 @@ impl Operation {
         versions.len()
     }
 
+    /// Returns the highest floor of the replicas at which a get has found nothing; zero for another operation.
+    pub fn floor(&self) -> Version {
+        if let Operation::Get(get) = self { get.read.floor } else { Version::ZERO }
+    }
+
     fn as_get(&mut self) -> &mut Get {
         let Operation::Get(get) = self else { unreachable!("the driver treats another operation as a get") };
         get

@@ -28,7 +28,7 @@ use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::quorum::Verdict;
 use crate::ring::topology::WritePlan;
-use crate::types::{Entry, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
+use crate::types::{Entry, IntentChange, Key, KeyChange, Lineage, NodeId, Time, Unchanged, Value, Version};
 
 /// The purpose of an update.
 #[derive(Clone, Debug)]
@@ -37,6 +37,8 @@ pub enum Goal {
     Change { change: KeyChange, expires: Option<Time> },
     /// A put that was outvoted. Replicas may have its entry already.
     Put(Entry),
+    /// A step of a transaction. It may be repeated, so it is never indeterminate for lack of a lineage.
+    Intent(IntentChange),
     /// A get that was outvoted.
     Get,
 }
@@ -48,7 +50,7 @@ pub enum Effect {
     Written { id: Version, value: Option<Value> },
     /// Its change has written nothing.
     Unchanged(Unchanged),
-    /// It has only read.
+    /// It has only read, or changed an intent. A change does no more if it meets an intent.
     Read,
 }
 
@@ -73,6 +75,8 @@ pub struct Update {
     now: Time,
     expiry_clock: Time,
     retry_at: Time,
+    /// The time after which a silent replica is asked again.
+    retry_every: Time,
     deadline: Time,
 }
 
@@ -118,6 +122,7 @@ impl Operation {
             now: Time(0),
             expiry_clock: Time(0),
             retry_at: Time::NEVER,
+            retry_every: RETRY_EVERY,
             deadline,
         }))
     }
@@ -196,6 +201,7 @@ impl Update {
                 };
                 let plan = self.progress.plan;
                 let key = self.key.clone();
+                self.allow_time_for(&entry);
                 self.send(plan, Request::Put { epoch: plan.epoch, key, entry, origin: Origin::Accept });
                 self.round = Round::Accept { effect, is_announced: false };
             }
@@ -236,7 +242,17 @@ impl Update {
         self.progress = ProgressTracker::new(plan, absent, ());
         self.progress.set_state(Due, |replica| !absent.contains(replica.node));
         self.request = Some(request);
-        self.retry_at = self.now.plus(RETRY_EVERY);
+        self.retry_at = self.now.plus(self.retry_every);
+    }
+
+    /// Waits longer for answers if `entry` is large. Messages that are repeated faster than replicas can handle them would
+    /// only delay the first answer, until the deadline.
+    fn allow_time_for(&mut self, entry: &Entry) {
+        let retry_every = Time(RETRY_EVERY.0 * (1 + (entry.data_bytes() / BYTES_PER_RETRY) as u64));
+        if retry_every > self.retry_every {
+            self.retry_every = retry_every;
+            self.retry_at = self.now.plus(retry_every);
+        }
     }
 
     /// Returns the entry that follows `newest`, and the effect for the client. Returns `None` if it is unknown whether a
@@ -261,6 +277,8 @@ impl Update {
         }
 
         let next = match &self.goal {
+            Goal::Change { .. } if old.intent().is_some() => return Some((kept, Effect::Read)),
+            Goal::Intent(change) => return Some((change.apply(&old, self.ballot).unwrap_or(kept), Effect::Read)),
             Goal::Change { change, expires } => change.apply(Some(&old), self.expiry_clock, *expires),
             Goal::Put(entry) => Ok((entry.value.clone(), entry.expires)),
             Goal::Get => return Some((kept, Effect::Read)),
@@ -312,6 +330,9 @@ impl Update {
     }
 
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
+        if let (Ok(Reply::Value { entry: Some(entry), .. }), Round::Prepare { .. }) = (&answer, &self.round) {
+            self.allow_time_for(entry);
+        }
         let planned = self.progress.plan.epoch;
         let Some(replica) = self.progress.asked(from).filter(|replica| replica.is_pending()) else { return };
 
@@ -383,7 +404,7 @@ impl Update {
             Round::Prepare { .. } | Round::Accept { .. } => {
                 self.progress.retry();
                 self.progress.set_state(Due, |replica| replica.state == Idle);
-                self.retry_at = now.plus(RETRY_EVERY);
+                self.retry_at = now.plus(self.retry_every);
             }
             _ => {}
         }
@@ -394,3 +415,5 @@ impl Update {
 const FIRST_BACKOFF: Time = Time(2_000);
 /// The limit stops at 64 ms, so that an update has about thirty attempts in a second.
 const MAX_DOUBLINGS: u32 = 5;
+/// The bytes of values that a slow replica handles in [`RETRY_EVERY`]: about 5 MB/s.
+const BYTES_PER_RETRY: usize = 256 << 10;

@@ -22,7 +22,8 @@ use super::counters::HostileKind;
 use super::error::HttpError;
 use super::stream::{self, Phase, SharedPhase, TimedStream};
 use super::{
-    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity, request, routes,
+    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, MAX_TRANSACTION_BODY, head, identity,
+    request, routes,
 };
 
 /// Serves a client. Once `stopping` is true, no further request is begun.
@@ -184,6 +185,8 @@ async fn route(server: &HttpServer, request: Request<Incoming>) -> Result<Respon
 async fn call_within_memory(server: &HttpServer, request: Request<Incoming>) -> Result<Response, Infallible> {
     let (memory, max_body) = if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
         (&server.peer_memory, MAX_PEER_BODY)
+    } else if request.uri().path() == "/txn" {
+        (&server.client_memory, MAX_TRANSACTION_BODY)
     } else {
         (&server.client_memory, server.limits.max_value)
     };

@@ -102,7 +102,9 @@ impl From<Error> for HttpError {
             ErrorCode::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             ErrorCode::ConditionFailed => StatusCode::PRECONDITION_FAILED,
             ErrorCode::UnknownNode => StatusCode::NOT_FOUND,
-            ErrorCode::NodeExists | ErrorCode::ChangeInProgress | ErrorCode::LastNode => StatusCode::CONFLICT,
+            ErrorCode::NotANumber | ErrorCode::NodeExists | ErrorCode::ChangeInProgress | ErrorCode::LastNode => {
+                StatusCode::CONFLICT
+            }
             ErrorCode::NoNodes
             | ErrorCode::NodeState
             | ErrorCode::NoQuorum

@@ -61,6 +61,7 @@ pub fn label(part: &str) -> Result<String, HttpError> {
 pub struct Parameters {
     pub options: RequestOptions,
     pub timeout: Option<Time>,
+    pub increment: Option<i64>,
     pub force: bool,
     pub after: Option<Key>,
     pub limit: Option<usize>,
@@ -103,6 +104,7 @@ impl Parameters {
             }
             "timeout" => self.timeout = Some(timeout.ok_or_else(|| invalid(TIMEOUTS))?),
             "ttl" => self.options.ttl = Some(duration.ok_or_else(|| invalid(ArgKind::Lifetime.name()))?),
+            "increment" => self.increment = Some(text.parse().map_err(|_| invalid(ArgKind::Integer.name()))?),
             "after" => self.after = Some(Key::new(value).map_err(Error::Limit)?),
             "limit" => self.limit = Some(limit.ok_or_else(|| invalid("a number from 1 to 10000"))?),
             // `parse` has rejected unknown names, so only `force` is left.

@@ -14,12 +14,13 @@ use serde_json::json;
 use super::counters::HttpCounters;
 use super::error::{HttpError, error_fields};
 use super::request::{self, Parameters};
-use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
+use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, MAX_TRANSACTION_BODY, ui};
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
+use crate::remote::transaction::{decode_request, encode_response};
 use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
 use crate::types::{Value, Version};
 
@@ -65,6 +66,7 @@ pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/members", get(|app, uri| page(app, uri, StatusView::Members)))
         .route("/members/{label}", delete(remove))
         .route("/members/{label}/remove", post(remove))
+        .route("/txn", post(transaction))
         .route("/keys", get(keys))
         .route("/repair", post(repair))
         .route("/clear", post(clear))
@@ -93,17 +95,35 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
 }
 
 async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
-    let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout"])?;
+    let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout", "increment"])?;
     let key = request::key(&uri)?;
     let value = Value::from(request::value(body, app.limits.max_value, app.limits.body).await?);
 
-    let action = match request::condition(&headers)? {
-        Some(condition) => KeyAction::Change(KeyChange::Write { value: Some(value), condition }),
-        None => KeyAction::Put(value),
+    let action = match (query.increment, request::condition(&headers)?) {
+        (None, None) => KeyAction::Put(value),
+        (None, Some(condition)) => KeyAction::Change(KeyChange::Write { value: Some(value), condition }),
+        (Some(by), None) if value.is_empty() && query.options.ttl.is_none() => {
+            KeyAction::Change(KeyChange::Increment(by))
+        }
+        (Some(_), _) => return Err(HttpError::bad_request("an increment has no body, condition or ttl", "omit them")),
     };
     let request = KeyRequest { key, action, options: query.options };
     let written = app.service.request(request, query.timeout).await?.into_written();
-    Ok(acknowledged(json!({}), &written))
+    let sum = written.value.as_deref().filter(|_| query.increment.is_some());
+    Ok(acknowledged(sum.map_or_else(|| json!({}), |sum| json::bytes("value", sum)), &written))
+}
+
+async fn transaction<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+    let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
+    let transaction = decode_request(&request::body(body, MAX_TRANSACTION_BODY, app.limits.body).await?)?;
+    transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
+
+    let reads = transaction.reads.clone();
+    let values = match KeyRequest::transaction(transaction, &query.options) {
+        Some(request) => app.service.request(request, query.timeout).await?.into_committed().values,
+        None => Vec::new(),
+    };
+    Ok(json(encode_response(&reads, &values)))
 }
 
 async fn delete_key<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
@@ -174,7 +194,12 @@ async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> 
 
 fn key_json(listed: &KeyListing) -> serde_json::Value {
     let version = listed.version.to_string();
-    json::merge([json::bytes("key", listed.key.bytes()), json!({ "version": version, "value": listed.visible })])
+    let intent = if listed.has_intent { json!({ "intent": true }) } else { json!({}) };
+    json::merge([
+        json::bytes("key", listed.key.bytes()),
+        json!({ "version": version, "value": listed.visible }),
+        intent,
+    ])
 }
 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
@@ -220,7 +245,7 @@ async fn wrong_method() -> HttpError {
 }
 
 async fn not_found() -> impl IntoResponse {
-    let remedy = "try /kv/KEY, /keys, /status, /ring, /members, /healthz or /metrics";
+    let remedy = "try /kv/KEY, /txn, /keys, /status, /ring, /members, /healthz or /metrics";
     (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
 }
 

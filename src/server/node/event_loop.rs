@@ -27,6 +27,7 @@ use crate::api::Error;
 use crate::api::error::outcome::NodeFacts;
 use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
+use crate::protocol::envelope::OperationId;
 use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::wire::{Envelope, Frame, PeerAddr, PeerList};
 use crate::remote::Identity;
@@ -212,7 +213,7 @@ impl NodeLoop {
     fn exit(&mut self, now: Time) -> Option<NodeExit> {
         let me = self.me();
         let agent = self.node.agent();
-        let is_idle = self.node.tasks().len() == 0;
+        let is_idle = self.node.operations().all(|operation| operation == OperationId::BACKGROUND);
         if !self.is_removed(me) && !agent.membership().is_removed(me) {
             return (self.is_stopping && is_idle).then_some(NodeExit::Stopped);
         }
@@ -365,6 +366,7 @@ impl NodeLoop {
                     NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
                     NodeOutput::Send(envelope) => envelopes.push(envelope),
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
+                    NodeOutput::Conclusion(operation, conclusion) => self.on_conclusion(operation, *conclusion),
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
                     NodeOutput::Event(NodeEvent::RolledBack { witness }) => (self.dir.settings.print)(&format!(
                         "note: {} has seen a newer log of this node, so this one may be from a backup. \

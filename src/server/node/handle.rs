@@ -10,7 +10,7 @@ use super::event_loop::{NodeInput, NodeLoop, QueuedRequest, RpcReply, no_leader}
 use super::peers::MAX_QUEUED_BYTES;
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
 use crate::api::recording::Recording;
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
@@ -99,9 +99,8 @@ fn unanswered(why: &str) -> Error {
 
 impl Service for NodeHandle {
     async fn request(&self, request: KeyRequest, timeout: Option<Time>) -> Result<OpReport, Error> {
-        let is_read = matches!(request.action, KeyAction::Get);
-        let value_bytes = request.action.value().map_or(0, |value| value.len());
-        let permit = self.budget.reserve(request.key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
+        let is_read = !request.action.is_write();
+        let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
 
         let (reply, outcome) = oneshot::channel();
         let queued = QueuedRequest { request, timeout, reply };

@@ -123,7 +123,7 @@ fn deliver(agent: &Agent, queue: &Receiver<QueuedFrames>, peer: &PeerAddr, ident
 
 /// Posts a batch, and returns the HTTP status of the answer. After an error the peer may or may not have the batch.
 fn post(agent: &Agent, address: &str, identity: Identity, batch: Vec<u8>) -> Result<u16, ureq::Error> {
-    let request = NodeRequest { method: "POST", path: "/peer/frames".into(), body: batch };
+    let request = NodeRequest { body: batch, ..NodeRequest::new("POST", "/peer/frames") };
     let send = || request.send(agent, address, Some(identity));
     let response = match send() {
         // The peer may close a kept connection just as the batch leaves. Frames that arrive twice do no harm.

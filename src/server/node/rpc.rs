@@ -70,7 +70,7 @@ impl Rpc {
     /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node may answer.
     pub fn send(&self, address: &str, node: Option<Identity>) -> Result<Json, RpcError> {
         let body = sorted(json!(self)).to_string();
-        let request = NodeRequest { method: "POST", path: "/peer/join".into(), body: body.into() };
+        let request = NodeRequest { body: body.into(), ..NodeRequest::new("POST", "/peer/join") };
         let response = request.send(&peer_agent(self.timeout()), address, node)?;
         if !response.is_from(node) {
             return Err(RpcError::OtherNode);

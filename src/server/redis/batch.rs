@@ -1,16 +1,20 @@
 //! Runs a batch of jobs on one [`WorkingSet`]. The engine does the I/O between the steps: it fetches the keys that
-//! [`JobBatch::begin`] returns, stores the writes that [`JobBatch::run`] returns, and passes their results to
-//! [`JobBatch::finish`].
+//! [`JobBatch::begin`] returns, stores the writes that [`JobBatch::run`] returns, reports those that [fail](JobBatch::fail),
+//! and calls [`JobBatch::finish`].
+//!
+//! The writes of one job are stored by a transaction if there are several. The engine keeps other writes of their keys away,
+//! so it needs no conditions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use super::commands::{Handler, OK};
+use super::commands::{DELETE_ALL, Handler, OK};
 use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use super::watched_keys::WatchedKeys;
 use super::working_set::{QueuedWrite, WorkingSet};
 use crate::api::{Diagnostic, Error, ErrorCode};
 use crate::server::redis::resp::Resp;
-use crate::types::{Key, Time};
+use crate::types::{Expiry, Key, KeyWrite, Time, Transaction};
 
 /// Jobs that run together. A batch can be reused, and keeps its memory.
 pub struct JobBatch {
@@ -21,13 +25,45 @@ pub struct JobBatch {
     early_replies: Vec<Option<Resp>>,
     /// The reply of each command that ran, in order.
     replies: Vec<Resp>,
+    groups: Vec<WriteGroup>,
+    /// The error of each failed write, by its index. That of a transaction is at its first write.
+    failed: BTreeMap<usize, Diagnostic>,
+}
+
+/// Writes of a batch that are stored together.
+#[derive(Clone, Debug)]
+pub struct WriteGroup {
+    /// Their indexes in the [`WorkingSet`].
+    pub writes: Range<usize>,
+    /// The indexes of their jobs, if they are one transaction. Empty if each write succeeds or fails by itself.
+    jobs: Vec<usize>,
+}
+
+impl WriteGroup {
+    /// Returns the transaction that makes these writes of `keys`, or `None` if they are separate.
+    pub fn transaction(&self, keys: &WorkingSet) -> Option<Transaction> {
+        let write = |QueuedWrite { key, value, expires, .. }: &QueuedWrite| {
+            (key.clone(), KeyWrite { value: value.clone(), expiry: expires.map_or(Expiry::Never, Expiry::At) })
+        };
+        // Of two writes of one key, the map keeps the later.
+        let writes = || keys.writes[self.writes.clone()].iter().map(write).collect();
+        (!self.jobs.is_empty()).then(|| Transaction { writes: writes(), ..Transaction::default() })
+    }
 }
 
 impl JobBatch {
     /// Returns an empty batch that accepts values of up to `max_value` bytes.
     pub fn new(max_value: usize, watched_keys: WatchedKeys) -> JobBatch {
         let keys = WorkingSet::new(max_value);
-        JobBatch { keys, watched_keys, jobs: Vec::new(), early_replies: Vec::new(), replies: Vec::new() }
+        JobBatch {
+            keys,
+            watched_keys,
+            jobs: Vec::new(),
+            early_replies: Vec::new(),
+            replies: Vec::new(),
+            groups: Vec::new(),
+            failed: BTreeMap::new(),
+        }
     }
 
     /// Takes jobs that have no command on the whole store. Returns the keys to fetch, each once. Fetch and load at most
@@ -51,11 +87,14 @@ impl JobBatch {
         needed
     }
 
-    /// Runs all commands, and returns their writes in order.
-    pub fn run(&mut self) -> &[QueuedWrite] {
-        for Job { kind, .. } in &self.jobs {
+    /// Runs all commands, and returns their writes. Store the groups in order.
+    pub fn run(&mut self) -> Vec<WriteGroup> {
+        self.groups.clear();
+        for (job, Job { kind, .. }) in self.jobs.iter().enumerate() {
             self.keys.job_bytes = 0;
-            let early_reply = self.handle_watches(kind).unwrap_or_else(|error| Some(Resp::Error(error)));
+            let first_write = self.keys.writes.len();
+            let early_reply = check_size(kind).and_then(|()| self.handle_watches(kind));
+            let early_reply = early_reply.unwrap_or_else(|error| Some(Resp::Error(error)));
             if early_reply.is_none() {
                 for call in kind.calls() {
                     let Handler::Keys { run, .. } = call.command.handler else {
@@ -67,10 +106,13 @@ impl JobBatch {
                 }
             }
             self.early_replies.push(early_reply);
+            let writes = first_write..self.keys.writes.len();
+            let is_atomic = writes.len() > 1 && !is_flush(kind);
+            add_writes(&mut self.groups, writes, is_atomic.then_some(job));
         }
 
         self.watched_keys.note_writes(self.keys.writes.iter().map(|write| &write.key));
-        &self.keys.writes
+        self.groups.clone()
     }
 
     /// Creates the watches of a `WATCH`, or checks those of an `EXEC`. Returns a reply if the job ends with that.
@@ -95,21 +137,18 @@ impl JobBatch {
         Ok(None)
     }
 
-    /// Takes the results of the writes, in their order, and passes the reply of each job to `reply`.
-    pub fn finish<T>(&mut self, results: Vec<Result<T, Error>>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
-        let mut failed = BTreeMap::new();
-        for (nth, result) in results.iter().enumerate() {
-            if let Err(error) = result {
-                failed.insert(nth, error.diagnostic());
-            }
-        }
-        if !failed.is_empty() {
-            self.report_failures(&failed);
-        }
+    /// Notes that the write with this index has failed, or the transaction that begins with it.
+    pub fn fail(&mut self, write: usize, error: &Error) {
+        self.failed.insert(write, error.diagnostic());
+    }
+
+    /// Passes the reply of each job to `reply`.
+    pub fn finish(&mut self, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        let failed_jobs = if self.failed.is_empty() { BTreeMap::new() } else { self.report_failures() };
 
         // The replies are in the order of the commands, so each job takes as many as it has run.
         let mut replies = self.replies.drain(..);
-        for (job, early_reply) in self.jobs.drain(..).zip(self.early_replies.drain(..)) {
+        for (index, (job, early_reply)) in self.jobs.drain(..).zip(self.early_replies.drain(..)).enumerate() {
             let mut next = || replies.next().unwrap_or(Resp::Nil);
             let result = early_reply.unwrap_or_else(|| match job.kind {
                 JobKind::Transaction { steps, .. } => {
@@ -118,57 +157,115 @@ impl JobBatch {
                 }
                 _ => next(),
             });
-            reply(job.reply_to, result);
+            reply(job.reply_to, failed_jobs.get(&index).cloned().map_or(result, Resp::Error));
         }
     }
 
-    /// Replaces the replies of the commands that depend on a failed write. The store's error is about one write, so it is
-    /// reworded if other writes of the command succeeded, or may have.
-    fn report_failures(&mut self, failed: &BTreeMap<usize, Diagnostic>) {
-        let mut first = 0;
-        for writes in self.keys.writes.chunk_by(|one, next| one.command == next.command) {
-            let errors = failed.range(first..first + writes.len());
-            let unchanged = errors.clone().filter(|(_, error)| !error.is_indeterminate).count();
-            for (nth, error) in errors {
-                let QueuedWrite { command, key, .. } = &self.keys.writes[*nth];
-                let readers = self.later_readers(*command, key);
-                let error = if readers.iter().any(|(_, is_write)| *is_write) {
-                    partial(error, "a write of this key did not succeed, but a later write based on it may have")
-                } else if unchanged < writes.len() {
-                    partial(error, &format!("{unchanged} of {} keys did not change", writes.len()))
+    /// Replaces the replies of the commands that depend on a failed write. Returns the errors of the jobs whose transaction
+    /// has failed: each is the job's whole reply.
+    fn report_failures(&mut self) -> BTreeMap<usize, String> {
+        let failed = std::mem::take(&mut self.failed);
+        let mut failed_jobs = BTreeMap::new();
+        for WriteGroup { writes, jobs } in std::mem::take(&mut self.groups) {
+            for (&first, error) in failed.range(writes.clone()) {
+                if jobs.is_empty() {
+                    let error = self.with_siblings(first, error, &failed);
+                    self.report_failure(first..first + 1, &error);
                 } else {
-                    error.to_string()
-                };
-                for (index, _) in readers {
-                    self.replies[index] = Resp::Error(error.clone());
+                    let error = self.report_failure(writes.clone(), error);
+                    failed_jobs.extend(jobs.iter().map(|job| (*job, error.clone())));
                 }
-                self.replies[*command] = Resp::Error(error);
             }
-            first += writes.len();
+        }
+        failed_jobs
+    }
+
+    /// The store's error is about one write. Rewords it if other writes of its command succeeded, or may have.
+    fn with_siblings(&self, write: usize, error: &Diagnostic, failed: &BTreeMap<usize, Diagnostic>) -> Diagnostic {
+        let command = self.keys.writes[write].command;
+        let first = self.keys.writes.partition_point(|other| other.command < command);
+        let end = self.keys.writes.partition_point(|other| other.command <= command);
+        let unchanged = failed.range(first..end).filter(|(_, error)| !error.is_indeterminate).count();
+        let all = end - first;
+        if unchanged < all {
+            partial(error, &format!("{unchanged} of {all} keys did not change"))
+        } else {
+            error.clone()
         }
     }
 
-    /// Returns the index of each command after `command` that has read `key`, and true if it writes. Those commands saw a value
-    /// that may not be stored; if one wrote something derived from it, the failed write has had an effect after all.
-    fn later_readers(&self, command: usize, key: &Key) -> Vec<(usize, bool)> {
+    /// Gives an error to the first command of some failed writes, and to each later command that has read one of their
+    /// keys. Returns that error.
+    fn report_failure(&mut self, writes: Range<usize>, error: &Diagnostic) -> String {
+        let writes = &self.keys.writes[writes];
+        let first = writes[0].command;
+        let last = writes[writes.len() - 1].command;
+        let keys: BTreeSet<&Key> = writes.iter().map(|write| &write.key).collect();
+
         let ran = self.jobs.iter().zip(&self.early_replies).filter(|(_, early_reply)| early_reply.is_none());
-        let later = ran.flat_map(|(job, _)| job.kind.calls()).enumerate().skip(command + 1);
-        let readers = later.filter(|(_, call)| call.reads() && call.keys().any(|read| read == *key));
-        readers.map(|(index, call)| (index, call.command.is_write())).collect()
+        let later = ran.flat_map(|(job, _)| job.kind.calls()).enumerate().skip(first + 1);
+        let readers =
+            Vec::from_iter(later.filter(|(_, call)| call.reads() && call.keys().any(|key| keys.contains(&key))));
+        // They saw a value that may not be stored. If one wrote something derived from it, the failed write has had an
+        // effect after all.
+        let error = if readers.iter().any(|(index, call)| *index > last && call.command.is_write()) {
+            partial(error, "a write of this key did not succeed, but a later write based on it may have").to_string()
+        } else {
+            error.to_string()
+        };
+        for index in readers.iter().map(|(index, _)| *index).chain([first]) {
+            self.replies[index] = Resp::Error(error.clone());
+        }
+        error
     }
 }
 
+/// Adds the writes of one job to the groups. They are a transaction if the job is named.
+fn add_writes(groups: &mut Vec<WriteGroup>, writes: Range<usize>, job: Option<usize>) {
+    // Small transactions are joined, so that they share a record and the commits of the logs.
+    let fits = |last: &WriteGroup| match job {
+        Some(_) => !last.jobs.is_empty() && last.writes.len() + writes.len() <= MAX_JOINED_WRITES,
+        None => last.jobs.is_empty(),
+    };
+    match groups.last_mut() {
+        _ if writes.is_empty() => {}
+        Some(last) if fits(last) => {
+            last.writes.end = writes.end;
+            last.jobs.extend(job);
+        }
+        _ => groups.push(WriteGroup { writes, jobs: Vec::from_iter(job) }),
+    }
+}
+
+/// Returns true for the deletes of a `FLUSHDB`. They may be too many for a transaction.
+fn is_flush(kind: &JobKind) -> bool {
+    matches!(kind, JobKind::One(call) if std::ptr::eq(call.command, &DELETE_ALL))
+}
+
+/// Refuses a job that may write more keys than a transaction can, before any of its commands runs.
+fn check_size(kind: &JobKind) -> Result<(), String> {
+    if kind.size() <= SMALL_JOB_BYTES || is_flush(kind) {
+        return Ok(());
+    }
+    let keys: BTreeSet<Key> = kind.calls().filter(|call| call.command.is_write()).flat_map(RedisCall::keys).collect();
+    Transaction::check_size(keys.len(), keys.iter()).map_err(|error| format!("ERR {error}"))
+}
+
 /// Rewords an error that rules out an effect into one with an unknown outcome (E202), which gives `detail` instead.
-fn partial(error: &Diagnostic, detail: &str) -> String {
+fn partial(error: &Diagnostic, detail: &str) -> Diagnostic {
     if error.is_indeterminate {
-        return error.to_string();
+        return error.clone();
     }
     let message = format!("{}: {detail}", error.message);
-    Diagnostic { hint: error.hint.clone(), ..Diagnostic::new(ErrorCode::Timeout, message) }.to_string()
+    Diagnostic { hint: error.hint.clone(), is_indeterminate: true, ..Diagnostic::new(ErrorCode::Timeout, message) }
 }
 
 /// The most keys to fetch at once. Their values are in memory before the [`WorkingSet`] can refuse them.
 pub const KEYS_PER_FETCH: usize = 256;
+/// The most writes of several jobs in one transaction, far below its limits.
+const MAX_JOINED_WRITES: usize = 1_000;
+/// A job of this [size](JobKind::size) is within the limits of a transaction, whatever its keys.
+const SMALL_JOB_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -190,8 +287,8 @@ mod tests {
         for key in batch.begin(jobs.into(), Time(0), Time(0)) {
             batch.keys.load(&key, Ok(Some(entry.clone())));
         }
-        let results = batch.run().iter().map(|_| Ok(())).collect();
-        batch.finish(results, &mut |_, reply| replies.push(reply));
+        batch.run();
+        batch.finish(&mut |_, reply| replies.push(reply));
         replies
     }
 
@@ -216,7 +313,7 @@ mod tests {
 
     #[test]
     fn busy_partial_write_is_indeterminate() {
-        let error = super::partial(&Error::Busy { in_flight: 9 }.diagnostic(), "some were written");
+        let error = super::partial(&Error::Busy { in_flight: 9 }.diagnostic(), "some were written").to_string();
         assert!(error.starts_with("KV-E202 busy") && error.contains(": some were written; try again"), "{error}");
     }
 }

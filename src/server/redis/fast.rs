@@ -1,7 +1,7 @@
 //! The engine of `--fast`: the embedded store, without delays. It finishes the jobs of a turn within that turn.
 //!
 //! The jobs form one [`JobBatch`]: their keys are read once, by a [`ReaderPool`], and each log is committed once for all their
-//! writes. Nobody else writes meanwhile. A command on the whole store ends the batch, because it has to see the earlier writes.
+//! single writes. Nobody else writes meanwhile. A command on the whole store ends the batch, because it has to see the earlier writes.
 //! So does `WATCH`, which needs their versions. A transaction with a command on the whole store runs step by step.
 //!
 //! A `KVSIM` line runs on a thread of its own, because adding or removing a node takes long. In a transaction it is one of the
@@ -77,16 +77,24 @@ impl FastEngine {
             self.readers.read(&access, keys.to_vec(), |key, fetched| self.batch.keys.load(key, fetched));
         }
 
-        let writes = self.batch.run().iter();
-        let writes = writes.map(|write| BatchWrite {
-            key: write.key.clone(),
-            value: write.value.clone(),
-            expires: write.expires,
-        });
-        // Persist before replying: `write` returns after the commits.
-        let results = if writes.len() > 0 { access.write(writes) } else { Vec::new() };
+        // Persist before replying: `commit` and `write` return after the commits of the logs.
+        for group in self.batch.run() {
+            let results = match group.transaction(&self.batch.keys) {
+                Some(transaction) => vec![access.commit(transaction)],
+                None => access.write(self.batch.keys.writes[group.writes.clone()].iter().map(|write| BatchWrite {
+                    key: write.key.clone(),
+                    value: write.value.clone(),
+                    expires: write.expires,
+                })),
+            };
+            for (write, result) in group.writes.zip(results) {
+                if let Err(error) = result {
+                    self.batch.fail(write, &error);
+                }
+            }
+        }
         drop(access);
-        self.batch.finish(results, reply);
+        self.batch.finish(reply);
     }
 
     /// Runs a job on keys as a batch of its own.
@@ -169,7 +177,7 @@ impl FastEngine {
                         }
                         KeyAction::Put(value) => Some(value),
                         KeyAction::Delete => None,
-                        action @ KeyAction::Change(_) => {
+                        action @ (KeyAction::Change(_) | KeyAction::Transaction(_)) => {
                             // It reads and writes under a lock of its own, so it cannot be a part of the batch.
                             _ = reply.send(self.backend.call(KeyRequest { key, action, options }));
                             continue;

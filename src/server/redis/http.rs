@@ -13,7 +13,7 @@ use super::engine::HttpCall;
 use super::event_loop::{ENDED, LoopHandle, ServerInfo};
 use super::prompt;
 use crate::api::recording::Recording;
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpReport};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::server::prometheus::figure;
@@ -53,7 +53,7 @@ impl Service for LoopHandle {
         }
 
         // If the loop ends meanwhile, a read has simply failed, but a write may have been stored.
-        let lost = if matches!(request.action, KeyAction::Get) { || ENDED } else { unknown_outcome };
+        let lost = if request.action.is_write() { unknown_outcome } else { || ENDED };
         self.call(|reply| HttpCall::Request { request, reply }, lost).await?
     }
 

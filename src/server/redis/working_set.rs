@@ -108,7 +108,7 @@ impl WorkingSet {
     /// Returns the version that `WATCH` compares: that of the live value, or [`Version::MAX`] after any write in this batch.
     pub fn version(&self, key: &Key) -> Result<Option<Version>, String> {
         let entry = self.entry(key)?.filter(|entry| entry.version == Version::MAX || entry.visible(self.now).is_some());
-        Ok(entry.map(|entry| entry.version))
+        Ok(entry.map(Entry::id))
     }
 
     fn entry(&self, key: &Key) -> Result<Option<&Entry>, String> {

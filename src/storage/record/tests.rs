@@ -67,6 +67,26 @@ fn records_of_updates_are_pinned() {
 }
 
 #[test]
+fn records_of_transactions_are_pinned() {
+    let transaction = TransactionId { version: version(), token: Token(0xab) };
+    let intent = Intent { transaction, value: Some(b"red"[..].into()), expires: Some(Time(77)) };
+    let entry = Entry::new(None, version(), None);
+    let lineage = Some(Lineage::of(Version::ZERO).with_intent(Some(intent)));
+    let placed = RecordBody::Version { key: Key::new("apple").unwrap(), entry: Entry { lineage, ..entry.clone() } };
+    let record = RecordBody::Version { key: Key::record(transaction), entry };
+    let (newest, zero) = ("0807060504030201090000000a000000", "00".repeat(16));
+    let intent = format!("{newest}ab00000000000000034d0000000000000003000000726564");
+    assert!(shown(&placed).ends_with(&format!(" 01 {newest}0481{zero}{intent}05006170706c65")));
+    assert!(shown(&record).ends_with(&format!(" 01 {newest}101d00{}", hex(b"txn:72623859790382856.9.10@ab"))));
+
+    for body in [placed, record] {
+        let mut bytes = Vec::new();
+        encode(&mut bytes, 7, 101, 99, Epoch(5), &body);
+        assert_eq!((bytes.len(), &decode(&bytes, 7).unwrap().0.body), (encoded_len(&body), &body));
+    }
+}
+
+#[test]
 fn header_encoding_and_hashes_are_pinned() {
     let header = SegmentHeader {
         uid: 0x1122_3344_5566_7788,
@@ -75,8 +95,8 @@ fn header_encoding_and_hashes_are_pinned() {
         previous_last: 100,
         merged_upto: None,
     };
-    insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f670300000000000000887766554433221165000000000000000500000000000000640000000000000000000000000000005e8fdb09a515b70f");
-    insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6703000000000000008877665544332211650000000000000005000000000000006400000000000000fa00000000000000666de0fbe4fd01a5");
+    insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67040000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f6acc31d6fcbbafa");
+    insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6704000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004c6886b1a314b701");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
     // As version 1 wrote it.
     let first = "6b7673696d6c6f6701000000000000008877665544332211650000000000000005000000000000006400000000000000000000000000000047c8ea4a2e4158c4";

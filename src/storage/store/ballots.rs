@@ -25,11 +25,22 @@ impl Store {
     /// The accepted one matters once a floor has collected the prepared one: a late put below it must not count.
     #[inline]
     pub fn key_ballot(&self, key: &Key) -> Version {
-        if !self.has_updates.load(Ordering::Acquire) {
+        if self.has_updates() { self.find_ballot(key) } else { Version::ZERO }
+    }
+
+    /// Returns `true` if the store has ever had a hidden key or a lineage.
+    #[inline]
+    pub(super) fn has_updates(&self) -> bool {
+        self.format.load(Ordering::Acquire) > 1
+    }
+
+    #[cold]
+    fn find_ballot(&self, key: &Key) -> Version {
+        let shard = self.table.lock(key.token());
+        if shard.updated == 0 {
             return Version::ZERO;
         }
         let hidden = key.ballot();
-        let shard = self.table.lock(key.token());
         let accepted = shard.current(key).filter(|slot| slot.has_lineage);
         shard.current(&hidden).into_iter().chain(accepted).map(|slot| slot.version).max().unwrap_or(Version::ZERO)
     }
@@ -37,7 +48,7 @@ impl Store {
     /// Deletes the values that were written up to `cleared_before`, and that an update has stored again above it.
     /// O(keys), if the store has seen an update.
     pub fn clear_rewritten(&self, cleared_before: Version) -> StoreResult<()> {
-        if !self.has_updates.load(Ordering::Acquire) {
+        if !self.has_updates() {
             return Ok(());
         }
 
@@ -50,8 +61,8 @@ impl Store {
         // The log must not depend on the order of a hash table.
         keys.sort_unstable();
         for key in keys {
-            if let Some(entry) = self.peek(&key)?.filter(|entry| entry.id() <= cleared_before) {
-                self.absorb(self.epoch(), &key, &entry.without_value())?;
+            if let Some(entry) = self.peek(&key)?.and_then(|entry| entry.after_clear(cleared_before)) {
+                self.absorb(self.epoch(), &key, &entry)?;
             }
         }
         Ok(())

@@ -13,14 +13,15 @@ impl Store {
         (page.into_iter().map(|(key, slot)| (key, slot.version)).collect(), more)
     }
 
-    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and lists no ballot.
+    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden keys.
     pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
-        let (page, more) = self.table.page_where(ranges, after, limit, |key| !key.is_ballot());
+        let (page, more) = self.table.page_where(ranges, after, limit, |key| !key.is_hidden());
         let listing = |(key, slot): (Key, Slot)| KeyListing {
             key,
             version: slot.version,
             visible: !slot.is_dead(now),
             expires: slot.expires.is_some(),
+            has_intent: slot.has_intent,
         };
         (page.into_iter().map(listing).collect(), more)
     }
@@ -72,7 +73,7 @@ impl Store {
     /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
     pub fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
         for (shard, part) in self.table.lock_parts(range) {
-            for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_ballot()) {
+            for (key, slot) in shard.current_within(part).filter(|(key, _)| !key.is_hidden()) {
                 visit(key, slot.version, !slot.is_dead(now));
             }
         }
@@ -129,7 +130,7 @@ impl Store {
     /// The floor stays at the key's token for good. Returns `None` if there was no such value.
     pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
         let slot = self.table.lock(key.token()).current(key);
-        let is_deleted = slot.is_some_and(|slot| !slot.tombstone && slot.version <= floor);
+        let is_deleted = slot.is_some_and(|slot| (!slot.tombstone || slot.has_intent) && slot.version <= floor);
         if !is_deleted {
             return Ok(None);
         }

@@ -50,12 +50,12 @@ impl Store {
         let mut control = ControlRecords::default();
         let mut state = RecoveredState::default();
         let mut epoch = Epoch(0);
-        let mut has_updates = false;
+        let mut format = 1;
 
         let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
-                RecordBody::Version { key, entry } => has_updates |= is_of_update(&key, &entry),
+                RecordBody::Version { key, entry } => format = format_of(&key, &entry).max(format),
                 RecordBody::Topology { encoded } => {
                     // Only a topology raises the epoch. The discards before it carry the new epoch already.
                     epoch = record.epoch;
@@ -76,7 +76,7 @@ impl Store {
             table,
             cache: Cache::new(options.cache_entries),
             epoch: AtomicU64::new(epoch.0),
-            has_updates: AtomicBool::new(has_updates),
+            format: AtomicU64::new(format.into()),
             control: Mutex::new(control),
             merging: Mutex::new(merging),
             merge_records: Limits::DEFAULT.merge_records,

@@ -209,14 +209,14 @@ impl StoreCheck<'_> {
                 let floor = self.log.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
                 tombstones += u64::from(slot.tombstone);
-                if slot.is_dead(floor.time) && slot.version <= floor {
+                if slot.is_dead(floor.time) && slot.version <= floor && !slot.has_intent {
                     bytes.droppable += u64::from(slot.at.length);
                     continue;
                 }
                 bytes.kept += u64::from(slot.at.length);
                 let sum = digest_of(key, slot.version);
                 digest.add(RangeDigest { versions: 1, tombstones: slot.tombstone.into(), sum, floors: 0 });
-                databases.of_mut(key).keys += u64::from(!slot.tombstone);
+                databases.of_mut(key).keys += u64::from(!slot.tombstone && !key.is_hidden());
                 databases.of_mut(key).expiring += u64::from(!slot.tombstone && slot.expires.is_some());
             }
 

@@ -96,7 +96,7 @@ impl Table {
 impl Shard {
     /// Returns the number of keys with a value that is not droppable.
     pub fn keys(&self) -> u64 {
-        self.len() as u64 - self.tombstones - self.expired
+        self.len() as u64 - self.tombstones - self.expired - self.records
     }
 
     /// Returns the number of entries that a higher floor can make droppable: tombstones and values that expire.
@@ -143,10 +143,18 @@ impl Shard {
             self.sum = apply(self.sum, digest_of(key, slot.version));
         }
 
+        let is_hidden = key.is_hidden();
+        if is_hidden || slot.has_lineage {
+            self.updated = apply(self.updated, 1);
+            self.unfinished = apply(self.unfinished, slot.is_unfinished(key).into());
+        }
+
         if slot.tombstone {
             self.tombstones = apply(self.tombstones, 1);
         } else if is_droppable {
             self.expired = apply(self.expired, 1);
+        } else if is_hidden {
+            self.records = apply(self.records, 1);
         } else {
             let count = self.databases.of_mut(key);
             count.keys = apply(count.keys, 1);
@@ -162,5 +170,5 @@ pub fn digest_of(key: &Key, version: Version) -> u64 {
     let mut bytes = [0; 16];
     put_version(&mut bytes.as_mut_slice(), version);
     // A key and its ballot share their token, and often their version.
-    xxh3_64_with_seed(&bytes, key.token().0 ^ u64::from(key.is_ballot()))
+    xxh3_64_with_seed(&bytes, key.token().0 ^ u64::from(key.kind()))
 }

@@ -198,18 +198,19 @@ const MIN_BUCKETS: usize = 4;
 #[derive(Clone, Copy, Debug)]
 struct PackedSlot {
     version: Version,
-    /// The top three bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`] and [`HAS_LINEAGE`].
+    /// The top four bits of its length are the flags [`TOMBSTONE`], [`EXPIRES`], [`HAS_LINEAGE`] and [`HAS_INTENT`].
     at: Location,
     cached: CacheIndex,
 }
 
 impl PackedSlot {
-    fn new(Slot { version, expires, tombstone, has_lineage, at, cached }: Slot) -> PackedSlot {
+    fn new(Slot { version, expires, tombstone, has_lineage, has_intent, at, cached }: Slot) -> PackedSlot {
         debug_assert!(at.length <= LENGTH, "the log takes no record of {} bytes", at.length);
         let tombstone_flag = if tombstone { TOMBSTONE } else { 0 };
         let expiry_flag = if expires.is_some() { EXPIRES } else { 0 };
         let lineage_flag = if has_lineage { HAS_LINEAGE } else { 0 };
-        let flags = tombstone_flag | expiry_flag | lineage_flag;
+        let intent_flag = if has_intent { HAS_INTENT } else { 0 };
+        let flags = tombstone_flag | expiry_flag | lineage_flag | intent_flag;
         PackedSlot { version, at: Location { length: at.length | flags, ..at }, cached }
     }
 
@@ -219,14 +220,24 @@ impl PackedSlot {
         let tombstone = at.length & TOMBSTONE != 0;
         let expires = if at.length & EXPIRES != 0 { expiry() } else { None };
         let has_lineage = at.length & HAS_LINEAGE != 0;
-        Slot { version, expires, tombstone, has_lineage, at: Location { length: at.length & LENGTH, ..at }, cached }
+        let has_intent = at.length & HAS_INTENT != 0;
+        Slot {
+            version,
+            expires,
+            tombstone,
+            has_lineage,
+            has_intent,
+            at: Location { length: at.length & LENGTH, ..at },
+            cached,
+        }
     }
 }
 
 const TOMBSTONE: u32 = 1 << 31;
 const EXPIRES: u32 = 1 << 30;
 const HAS_LINEAGE: u32 = 1 << 29;
-const LENGTH: u32 = HAS_LINEAGE - 1;
+const HAS_INTENT: u32 = 1 << 28;
+const LENGTH: u32 = HAS_INTENT - 1;
 const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize);
 
 #[cfg(test)]

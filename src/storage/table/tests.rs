@@ -21,6 +21,7 @@ fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
         at: Location { segment, offset, length: 10 },
         cached: CacheIndex::NONE,
         has_lineage: false,
+        has_intent: false,
     }
 }
 

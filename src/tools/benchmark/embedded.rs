@@ -9,7 +9,7 @@ use super::dataset::Dataset;
 use super::flags::Workload;
 use super::workers::{self, Failures, Measurement, RunLength, Worker};
 use crate::api::Error;
-use crate::embedded::KeyValueStore;
+use crate::embedded::{KeyValueStore, Txn};
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::log::{Log, LogOptions};
 use crate::types::rng::Rng;
@@ -181,14 +181,29 @@ impl StoreWorker<'_> {
         self.data.round(key, value.as_deref())
     }
 
-    fn write(&mut self, ops: u64) -> Result<(), String> {
+    /// Chooses the keys and values of `ops` writes.
+    fn choose_writes(&mut self, ops: u64) {
         self.batch.resize_with(ops as usize, Default::default);
         for (key, value) in &mut self.batch {
             *key = self.data.choose(&mut self.rng);
             self.round = self.round.wrapping_add(1);
             self.data.fill(*key, self.round, value);
         }
+    }
 
+    fn transact(&mut self) -> Result<(), String> {
+        self.choose_writes(2);
+        let read_and_write = |txn: &mut Txn| {
+            let olds = self.batch.iter().map(|(key, _)| txn.get(self.data.key(*key)));
+            let olds = olds.collect::<Result<Vec<_>, _>>()?;
+            self.batch.iter().try_for_each(|(key, value)| txn.set(self.data.key(*key), value)).map(|()| olds)
+        };
+        let olds = self.store.transaction(read_and_write).map_err(|error| error.to_string())?;
+        self.batch.iter().zip(olds).try_for_each(|((key, _), old)| self.data.round(*key, old.as_deref()).map(drop))
+    }
+
+    fn write(&mut self, ops: u64) -> Result<(), String> {
+        self.choose_writes(ops);
         let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
         let written = match &self.batch[..] {
             [(key, value)] if self.workload != Workload::WriteBatched => self.store.set(self.data.key(*key), value),
@@ -208,6 +223,7 @@ impl Worker for StoreWorker<'_> {
             },
             // Other threads write too, so any round will do.
             Workload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
+            Workload::Transaction => self.transact(),
             _ => self.write(ops),
         }
     }

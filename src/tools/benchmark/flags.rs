@@ -69,10 +69,21 @@ named_enum! {
         ReadCold = "read_cold",
         /// Half puts, half gets
         Mixed = "mixed",
+        /// Transactions that read and write two keys
+        Transaction = "transaction",
         /// Half puts, half gets on the prompt's simulated cluster
         Simulated = "simulated",
+        /// Conditional writes on the simulated cluster
+        SimulatedCas = "simulated_cas",
         /// Log records read at startup
         Recovery = "recovery",
+    }
+}
+
+impl Workload {
+    /// Returns true if it runs on the simulated cluster, and false if on the embedded store.
+    pub fn is_simulated(self) -> bool {
+        matches!(self, Workload::Simulated | Workload::SimulatedCas)
     }
 }
 
@@ -167,7 +178,7 @@ impl Settings {
 
     /// Returns the number of threads that a workload runs on.
     pub fn threads_of(&self, workload: Workload) -> usize {
-        if matches!(workload, Workload::Simulated | Workload::Recovery) { 1 } else { self.threads }
+        if workload.is_simulated() || workload == Workload::Recovery { 1 } else { self.threads }
     }
 
     /// Returns the number of replicas that must answer.

@@ -32,7 +32,9 @@ impl Row<'_> {
     fn heading(&self) -> String {
         let threads = counted(self.settings.threads_of(self.workload) as u64, "thread");
         match self.workload {
-            Workload::Simulated => format!("simulated cluster (the prompt): in memory, {threads}"),
+            Workload::Simulated | Workload::SimulatedCas => {
+                format!("simulated cluster (the prompt): in memory, {threads}")
+            }
             _ => {
                 format!("embedded store (the library): files in {}, {threads}", escape::path(&self.settings.temporary))
             }
@@ -47,6 +49,8 @@ impl Row<'_> {
             Workload::Read => "gets from the cache".to_owned(),
             Workload::ReadCold => "gets from the log files".to_owned(),
             Workload::Mixed | Workload::Simulated => "half puts, half gets".to_owned(),
+            Workload::Transaction => "reads and writes of two keys".to_owned(),
+            Workload::SimulatedCas => "conditional writes".to_owned(),
             Workload::Recovery => "log records read at startup".to_owned(),
         };
         if self.keys < self.settings.keys {
@@ -61,7 +65,7 @@ impl Row<'_> {
         let Row { settings, workload, keys, ref measured } = *self;
         json!({
             "name": workload.name(),
-            "engine": if workload == Workload::Simulated { "sim" } else { "inline" },
+            "engine": if workload.is_simulated() { "sim" } else { "inline" },
             "threads": settings.threads_of(workload),
             "in_flight": settings.in_flight_of(workload),
             "ops": measured.ops,
@@ -112,12 +116,12 @@ pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> 
     out.row("");
 
     out.dim("p50, p99: 50 % and 99 % of the operations took at most this many microseconds");
-    if rows.iter().any(|row| row.workload == Workload::Simulated) {
+    if rows.iter().any(|row| row.workload.is_simulated()) {
         out.dim("all times are wall-clock; simulated delays are virtual time and do not count");
     } else {
         out.dim("all times are wall-clock");
     }
-    if rows.iter().any(|row| row.workload != Workload::Simulated) {
+    if rows.iter().any(|row| !row.workload.is_simulated()) {
         out.dim(&format!("--sync {}: {}", settings.sync.name(), durability(settings.sync)));
     }
     if cfg!(debug_assertions) {

@@ -267,6 +267,7 @@ impl Experiment<'_> {
                         continue;
                     }
                     Ok(OpReport::Read(ref report)) => reads.push(report.took.0),
+                    Ok(OpReport::Committed(_)) => unreachable!("no trial is a transaction"),
                     Err(Error::ReadTimeout { .. }) => reads.push(TIMEOUT.0),
                     Err(Error::WriteTimeout { .. }) => writes.push(TIMEOUT.0),
                     Err(error) => return Err(error),

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{PlanOp, PlanRequest, value_of};
+use super::plan::{PlanOp, PlanRequest, number_of, value_of};
+use super::transactions::TransactionClients;
 use super::updates::HotClients;
-use crate::api::{Error, OpReport, ReadReport, RequestOptions, WriteReport};
+use crate::api::{Error, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::cluster::check::rules::violation;
 use crate::cluster::{Cluster, OperationId};
 use crate::history::zones::{self, HistoryAction, HistoryEntry};
-use crate::types::{Time, Value};
+use crate::types::Time;
 
 /// The requests of a plan that were started so far.
 #[derive(Debug, Default)]
@@ -24,6 +25,7 @@ pub(super) struct PlanClients {
     reads: BTreeMap<Time, Vec<HistoryEntry<String>>>,
     /// The requests for hot keys, which have checks of their own.
     hot: HotClients,
+    transactions: TransactionClients,
     /// Every key of a request.
     pub keys: BTreeSet<String>,
     /// The sum of the latencies of the operations that succeeded.
@@ -46,9 +48,14 @@ impl PlanClients {
             PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
             PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
             PlanOp::Hot(kind, number) => {
-                let key = self.hot.key(cluster, &request.key);
+                let key = self.hot.periods.key(cluster, &request.key);
                 self.keys.insert(key.clone());
                 self.hot.start(cluster, key, (kind, number), &options)
+            }
+            PlanOp::Transaction(kind, number) => {
+                let keys = self.transactions.keys(cluster, &request.key);
+                self.keys.extend(keys.iter().cloned());
+                self.transactions.start(cluster, &keys, (kind, number), &options)
             }
         };
         match started {
@@ -66,6 +73,7 @@ impl PlanClients {
         for (id, answer) in cluster.take_answers(|_| true) {
             let Some((request, start)) = self.open.remove(&id) else { continue };
             self.hot.end(cluster, id, &answer);
+            self.transactions.end(cluster, id, &answer);
             match &answer {
                 Ok(OpReport::Read(read)) if ignores_expiry(cluster, read, start) => {
                     let (found, expected) = match read.value {
@@ -74,7 +82,11 @@ impl PlanClients {
                     };
                     return Some(violation("KV-4", format!("a read of {}", request.key), found, expected));
                 }
-                Ok(OpReport::Read(ReadReport { took, .. }) | OpReport::Written(WriteReport { took, .. })) => {
+                Ok(
+                    OpReport::Read(ReadReport { took, .. })
+                    | OpReport::Written(WriteReport { took, .. })
+                    | OpReport::Committed(TransactionReport { took, .. }),
+                ) => {
                     self.latency = self.latency.plus(*took);
                 }
                 Err(_) => {}
@@ -93,7 +105,7 @@ impl PlanClients {
                     self.writes.push(entry(HistoryAction::Write(value), None));
                 }
                 (PlanOp::Get, Ok(OpReport::Read(read))) if period <= start => {
-                    let read = entry(HistoryAction::Read(read.value.map(number_of)), Some(now.0));
+                    let read = entry(HistoryAction::Read(read.value.as_deref().map(number_of)), Some(now.0));
                     self.reads.entry(period).or_default().push(read);
                 }
                 _ => {}
@@ -107,7 +119,7 @@ impl PlanClients {
             .then(|| violation("KV-11", format!("a client of {}", oldest.key), "no answer", "one by its deadline"))
     }
 
-    /// KV-5 and KV-14: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
+    /// KV-5, KV-14 and KV-15: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
     pub fn check_history(&self) -> Option<(Time, String)> {
         let mut writes = self.writes.clone();
         // A write without an answer may have been read.
@@ -121,7 +133,7 @@ impl PlanClients {
         }
         let anomaly =
             self.reads.iter().find_map(|(start, reads)| first_anomaly(&history_since(*start, &writes, reads)));
-        anomaly.or_else(|| self.hot.check())
+        anomaly.or_else(|| self.hot.check()).or_else(|| self.transactions.check())
     }
 }
 
@@ -183,11 +195,6 @@ fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
         Some(_) => expires.plus(Time(behind.unsigned_abs())) <= answered,
         None => expires > answered.plus(Time(ahead.unsigned_abs())),
     })
-}
-
-/// The inverse of [`value_of`]. Any other value gives a number that no put writes.
-fn number_of(value: Value) -> u64 {
-    std::str::from_utf8(&value).ok().and_then(|text| text.trim_end_matches('.').parse().ok()).unwrap_or(u64::MAX)
 }
 
 /// A client whose coordinator has died learns of that shortly after its deadline.

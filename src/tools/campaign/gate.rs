@@ -21,7 +21,7 @@ pub(super) struct Totals {
     pub virtual_us: u64,
     pub latency_us: u64,
     pub terms: u64,
-    /// The number of seeds that ended [without a leader](SeedOutcome::is_stranded).
+    /// The number of seeds that [could not be healed](SeedOutcome::is_stranded).
     pub stranded: u64,
     /// A hash over the hashes of all seeds, in order.
     pub hash: u64,

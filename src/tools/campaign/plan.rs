@@ -85,7 +85,9 @@ pub struct PlanRequest {
 impl PlanRequest {
     /// Returns true if its key is checked for linearizability: it is used at quorum, without deletes and expiry.
     pub(super) fn is_in_history(&self) -> bool {
-        self.level == Level::Quorum && !self.key.starts_with('d') && !matches!(self.op, PlanOp::Hot(..))
+        self.level == Level::Quorum
+            && !self.key.starts_with('d')
+            && !matches!(self.op, PlanOp::Hot(..) | PlanOp::Transaction(..))
     }
 }
 
@@ -100,6 +102,8 @@ pub enum PlanOp {
     Delete,
     /// A request for a hot key. If it writes a value, that is the one of this number.
     Hot(HotOp, u64),
+    /// A request for some keys of a set. The number chooses them, and the value.
+    Transaction(TransactionOp, u64),
 }
 
 named_enum! {
@@ -123,6 +127,42 @@ named_enum! {
         /// An increment by one.
         Increment = "incr KEY",
     }
+}
+
+named_enum! {
+    /// The kind of a request of the profile `transactions`. Its name describes it.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum TransactionOp {
+        /// A plain get.
+        Get = "get one",
+        /// A plain put.
+        Put = "put one",
+        /// A conditional write.
+        PutIf = "put one, if it is as last seen,",
+        /// A transaction that only reads.
+        ReadAll = "in a transaction, read all",
+        /// A transaction that returns the value of one key, and writes some.
+        ReadWrite = "in a transaction, read one and write some",
+        /// A transaction that reads nothing.
+        WriteAll = "in a transaction, write two",
+        /// A transaction with a condition.
+        WriteIf = "in a transaction, if one is as last seen, write some",
+        /// A transaction that moves 1 from one account to another.
+        Transfer = "in a transaction, move 1 between two",
+        /// A transaction that reads all accounts.
+        Audit = "in a transaction, add up all",
+    }
+}
+
+impl TransactionOp {
+    pub(super) fn is_on_accounts(self) -> bool {
+        matches!(self, TransactionOp::Transfer | TransactionOp::Audit)
+    }
+}
+
+/// The inverse of [`value_of`]. Any other value gives a number that no put writes.
+pub(super) fn number_of(value: &[u8]) -> u64 {
+    str::from_utf8(value).ok().and_then(|text| text.trim_end_matches('.').parse().ok()).unwrap_or(u64::MAX)
 }
 
 /// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
@@ -304,6 +344,7 @@ impl fmt::Display for PlanStep {
                     }
                     PlanOp::Get => write!(f, "get {key}"),
                     PlanOp::Delete => write!(f, "del {key}"),
+                    PlanOp::Transaction(kind, number) => write!(f, "{} of the keys {key}* (#{number})", kind.name()),
                     PlanOp::Hot(kind, number) => {
                         f.write_str(&kind.name().replace("KEY", key).replace("NEW", &value_of(number)))
                     }

@@ -22,6 +22,8 @@ named_enum! {
         BeyondBudget = "beyond-budget",
         /// The default faults, while clients mix conditional writes, increments and plain requests on a few keys
         Updates = "updates",
+        /// The default faults, while clients mix transactions, conditional writes and plain requests on a few keys
+        Transactions = "transactions",
     }
 }
 
@@ -64,7 +66,7 @@ impl Profile {
     /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are always among them.
     pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
         let kinds: &[_] = match self {
-            Profile::Default | Profile::Updates => &DEFAULT,
+            Profile::Default | Profile::Updates | Profile::Transactions => &DEFAULT,
             Profile::Network => &NETWORK,
             Profile::Disk => &DISK,
             Profile::Membership => &MEMBERSHIP,

@@ -43,8 +43,8 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     let work = [counted(totals.messages, "message"), counted(totals.terms, "term"), counted(totals.checks, "check")];
     page.line(&work.join(", "));
     if totals.stranded > 0 {
-        let why = "most voters' logs were damaged, and those voters could not be removed";
-        page.line(&format!("{} ended without a leader: {why}", grouped(totals.stranded)));
+        let why = "an election or a ring change needed nodes whose logs were damaged";
+        page.line(&format!("{} could not be healed: {why}", grouped(totals.stranded)));
     }
 
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);

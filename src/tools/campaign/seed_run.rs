@@ -42,7 +42,7 @@ pub struct SeedOutcome {
     pub terms: u64,
     /// The virtual time at the end.
     pub took: Time,
-    /// True if it ended without a leader: most voters had lost their votes, and could not be removed.
+    /// True if an election or a ring change needed nodes whose logs were damaged, so that these could not be removed.
     pub is_stranded: bool,
     /// The hash of all events.
     pub hash: u64,

@@ -38,7 +38,7 @@ pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {
     }
 }
 
-/// Returns true for a key that [`add_to`] has named.
+/// Returns true for a key that may have a ballot: one of this profile, or of the profile `transactions`.
 pub(super) fn is_hot(key: &str) -> bool {
     key.starts_with("hot") || key.starts_with("counter")
 }
@@ -52,9 +52,12 @@ pub(super) struct HotClients {
     ended: Vec<(HotRequest, Ending)>,
     /// The last value that a client has seen of each key, with its version.
     seen: BTreeMap<String, (Value, Version)>,
-    /// The starts of the periods so far.
-    periods: Vec<Time>,
+    pub periods: Periods,
 }
+
+/// The starts of the periods so far.
+#[derive(Debug, Default)]
+pub(super) struct Periods(Vec<Time>);
 
 #[derive(Clone, Debug)]
 struct HotRequest {
@@ -74,19 +77,21 @@ enum Ending {
     Indeterminate,
 }
 
-impl HotClients {
+impl Periods {
     /// Returns the key that a plan's `name` stands for in the present period.
     pub fn key(&mut self, cluster: &Cluster, name: &str) -> String {
         let period = cluster.linearizable_since();
         if period > cluster.now() {
             return name.to_owned();
         }
-        if !self.periods.contains(&period) {
-            self.periods.push(period);
+        if !self.0.contains(&period) {
+            self.0.push(period);
         }
-        format!("{name}p{}", self.periods.iter().position(|known| *known == period).unwrap_or_default())
+        format!("{name}p{}", self.0.iter().position(|known| *known == period).unwrap_or_default())
     }
+}
 
+impl HotClients {
     /// Starts a request. `number` gives a value that no other request writes.
     pub fn start(
         &mut self,
@@ -134,7 +139,7 @@ impl HotClients {
                 (Ending::Refused(cluster.now(), found.clone().map(|(value, _)| value)), found.clone())
             }
             Err(error) if error.is_indeterminate() => (Ending::Indeterminate, None),
-            Err(_) => return,
+            Ok(OpReport::Committed(_)) | Err(_) => return,
         };
 
         if let Some(seen) = seen {

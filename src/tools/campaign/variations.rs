@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::Profile;
-use super::updates;
+use super::{transactions, updates};
 use crate::api::{Fault, HealScope};
 use crate::cluster::{Trap, TrapEffect};
 use crate::types::Time;
@@ -35,8 +35,11 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
     if profile == Profile::Updates {
         updates::add_to(plan, rng);
     }
+    if profile == Profile::Transactions {
+        transactions::add_to(plan, rng);
+    }
 
-    if matches!(profile, Profile::Default | Profile::Membership | Profile::Updates) {
+    if matches!(profile, Profile::Default | Profile::Membership | Profile::Updates | Profile::Transactions) {
         if rng.below(2) == 0 {
             remove_pair(plan, rng);
         }
@@ -56,7 +59,7 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
     let suits_hints = has_fixed_ring && matches!(profile, Profile::Default | Profile::Network);
     match rng.below(8) {
         // Only repair brings a ballot to a replica that has missed it.
-        0 if profile != Profile::Updates => rely_on(plan, Mechanism::ReadRepair),
+        0 if !matches!(profile, Profile::Updates | Profile::Transactions) => rely_on(plan, Mechanism::ReadRepair),
         1 => rely_on(plan, Mechanism::Repair),
         2..=4 if suits_hints => rely_on(plan, Mechanism::Hints),
         _ => {}

@@ -45,5 +45,5 @@ fn lineage_forgets_its_oldest_ids() {
     let lineage = (2..=10).fold(Lineage::of(version(1)), |lineage, time| lineage.followed_by(version(time)));
     assert_eq!(lineage.ids(), Vec::from_iter((3..=10).rev().map(version)));
     assert!(lineage.reaches(version(3)) && !lineage.reaches(version(2)));
-    assert!(Lineage::try_from(Vec::new()).is_err() && Lineage::try_from(vec![version(1); 9]).is_err());
+    assert!(Lineage::try_from((Vec::new(), None)).is_err() && Lineage::try_from((vec![version(1); 9], None)).is_err());
 }

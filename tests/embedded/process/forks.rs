@@ -114,6 +114,7 @@ fn refuses_every_call(store: &KeyValueStore) {
         code(store.compare_and_set("apple", None, None)),
         code(store.update("apple", |_| None)),
         code(store.increment("apple", 1)),
+        code(store.transaction(|txn| txn.get("apple"))),
         code(store.ttl("apple")),
         code(store.set_ttl("apple", None)),
         code(store.iter().collect::<Result<Vec<_>, _>>()),

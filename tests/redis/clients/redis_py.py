@@ -229,6 +229,16 @@ def pipelines(r):
 
 
 @case
+def long_pipeline(r):
+    # The simulated cluster of a debug build needs longer than the default of five seconds.
+    pipe = connect(socket_timeout=120).pipeline()
+    for number in range(10_000):
+        pipe.set(f"key{number}", number)
+    assert pipe.execute() == [True] * 10_000
+    assert r.mget("key0", "key9999") == [b"0", b"9999"]
+
+
+@case
 def transactions(r):
     pipe = r.pipeline(transaction=True)
     assert pipe.set("a", "1").incr("a").get("a").mget("a", "b").execute() == [True, 2, b"2", [b"2", None]]

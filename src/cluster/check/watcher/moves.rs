@@ -147,7 +147,9 @@ impl Watcher {
         if !self.moves.is_abort(copy.epoch) {
             // A write that timed out takes effect like any other, so its TTL or its delete counts too.
             let now = world.latest_clock();
-            let is_gone = write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
+            // A ballot is a tombstone that no client has written.
+            let is_gone = key.is_ballot()
+                || write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
                 || acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);

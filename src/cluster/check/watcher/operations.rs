@@ -42,6 +42,9 @@ pub(super) struct Exchange {
     /// The time of the last prepare that began an attempt of an update.
     prepared: Option<Time>,
     started: Time,
+    /// True for a transaction, and for a request that has met an intent. Their messages are about several keys, so only
+    /// the history of the clients judges them (KV-15).
+    has_steps: bool,
 }
 
 /// A task and its attempt. Answers count only for their own round.
@@ -69,9 +72,17 @@ impl Checkers {
                     began_well: is_all_well(world, client),
                     epoch: client.epoch,
                     started: world.now,
+                    has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
                     ..Exchange::default()
                 },
             );
+        }
+    }
+
+    /// Notes that a request has met an intent.
+    pub fn on_blocked(&mut self, id: OperationId) {
+        if let Some(exchange) = self.watcher.as_mut().and_then(|watcher| watcher.exchanges.get_mut(&id)) {
+            exchange.has_steps = true;
         }
     }
 
@@ -95,7 +106,7 @@ impl Checkers {
     /// Checks the answer to a client.
     pub fn check_outcome(&mut self, world: &World, answer: &ClientAnswer, client: &PendingClient) {
         let Some(watcher) = &self.watcher else { return };
-        let Some(exchange) = watcher.exchanges.get(&answer.operation) else { return };
+        let Some(exchange) = watcher.exchanges.get(&answer.operation).filter(|it| !it.has_steps) else { return };
 
         if answer.is_update {
             let subject = format!("ends an update of {}", shown(&client.request.key));
@@ -138,7 +149,8 @@ impl Watcher {
         request: &Request,
     ) -> Option<Finding> {
         let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
-        let (exchange, client) = (self.exchanges.get_mut(&operation)?, world.clients.open.get(&operation)?);
+        let (exchange, client) =
+            (self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?, world.clients.open.get(&operation)?);
         let was_idle = exchange.requests.len() == exchange.answers.len();
         let question = match request {
             Request::Get { .. } => Question::Value,
@@ -188,9 +200,9 @@ impl Watcher {
         Some(Finding::new("AV-3", &[sent.from], subject(), found, expected))
     }
 
-    /// Returns true if an update did not begin at once, or has needed a second ballot.
+    /// Returns true if an update did not begin at once, or has needed a second ballot, or if a request has met an intent.
     pub(super) fn is_contended(&self, operation: OperationId) -> bool {
-        let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started);
+        let is_late = |exchange: &Exchange| exchange.prepared > Some(exchange.started) || exchange.has_steps;
         self.exchanges.get(&operation).is_some_and(is_late)
     }
 
@@ -209,7 +221,7 @@ impl Watcher {
         let request = &client.request;
         let is_write = match request.op {
             ClientOp::Get => false,
-            ClientOp::Put { .. } | ClientOp::Change { .. } => true,
+            ClientOp::Put { .. } | ClientOp::Change { .. } | ClientOp::Transaction(_) => true,
             // A delete may fail before it writes.
             ClientOp::Delete => answer.is_write || answer.written.is_some(),
         };
@@ -491,7 +503,7 @@ impl Exchange {
             }
             ClientOp::Get if agree && count(Question::Put) > 0 => ("repairs", count(Question::Put), 0),
             ClientOp::Get if agree => ("requests for the value", count(Question::Value), 1),
-            ClientOp::Get | ClientOp::Delete | ClientOp::Change { .. } => return None,
+            _ => return None,
         };
         (found != expected).then(|| (format!("{found} {things}"), expected.to_string()))
     }

@@ -156,7 +156,7 @@ fn absorbed(world: &World, node: NodeId, entries: &[(Key, Entry)]) -> Option<Rep
     let mut fresh = 0;
     let mut fresh_bytes = 0;
     for (key, entry) in entries.iter().filter(|(key, entry)| replica.knows_deleted(key, entry.version).is_none()) {
-        let Some(value) = &entry.value else { continue };
+        let Some(value) = entry.value.as_ref().filter(|_| !key.is_hidden()) else { continue };
         let size = (key.bytes().len() + value.len()) as u64;
         arrived += 1;
         bytes += size;

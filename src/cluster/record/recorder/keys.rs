@@ -11,7 +11,8 @@ use crate::cluster::push_bounded;
 use crate::cluster::world::World;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
-use crate::types::{Entry, Key, NodeId, Version};
+use crate::protocol::transaction;
+use crate::types::{Entry, Key, NodeId, Value, Version, escape};
 
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
@@ -137,8 +138,19 @@ impl Recorder {
 
 fn store_event(world: &World, node: NodeId, key: &Key, entry: Option<&Entry>, cause: &'static str) -> RecordedEvent {
     let version = entry.map(|entry| AsText(entry.version));
-    let value = entry.and_then(|entry| entry.value.as_ref()).map(ShortValue::text);
+    let value = entry.and_then(|entry| shown_value(key, entry)).as_ref().map(ShortValue::text);
     RecordedEvent::Store { node: world.shared_label(node), key: text(key), version, value, cause }
+}
+
+/// Returns the value of an entry; with an intent, a text such as `100 → 90?`; of a record, the transaction's state.
+pub(super) fn shown_value(key: &Key, entry: &Entry) -> Option<Value> {
+    if key.is_record() {
+        let state = if transaction::is_committed(entry.value.as_deref()?) { "committed" } else { "pending" };
+        return Some(state.as_bytes().into());
+    }
+    let Some(intent) = entry.intent() else { return entry.value.clone() };
+    let shown = |value: &Option<Value>| value.as_deref().map_or("(nil)".to_owned(), escape::abbreviated);
+    Some(format!("{} → {}?", shown(&entry.value), shown(&intent.value)).as_bytes().into())
 }
 
 const MAX_KEYS: usize = 64;

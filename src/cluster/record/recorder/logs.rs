@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::keys::shown_value;
 use super::state::RateLimit;
 use super::tape::Tape;
 use crate::api::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
@@ -111,8 +112,14 @@ impl LogTail {
 fn describe(world: &World, Record { sequence, epoch, body, .. }: Record) -> LogRecord {
     let (kind, text) = match body {
         RecordBody::Version { key, entry } => {
-            let kind = if entry.value.is_some() { "put" } else { "delete" };
-            let value = entry.value.map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
+            let kind = match &entry.value {
+                _ if key.is_ballot() => "prepare",
+                _ if entry.intent().is_some() => "intent",
+                Some(_) => "put",
+                None => "delete",
+            };
+            let value =
+                shown_value(&key, &entry).map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
             return LogRecord::Write(sequence, kind, value, ShortKey(key).to_string(), entry.version.to_string());
         }
         RecordBody::Discard { ranges, .. } => ("discard", format!("ranges: {}", ranges.len())),

@@ -51,6 +51,14 @@ impl KeySampler {
                 let ttl = expires.map(|expires| expires.since(world.clients_now_at(client.coordinator)));
                 self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
             }
+            (ClientOp::Transaction(transaction), OpStatus::Ok) => {
+                for (key, write) in &transaction.writes {
+                    match write.value {
+                        Some(_) => self.insert(key, write.expires(world.now)),
+                        None => self.remove(key),
+                    }
+                }
+            }
             _ => {}
         }
     }

@@ -162,7 +162,11 @@ fn node_event(now: Time, node: NodeId, event: &NodeEvent) -> Option<TraceEvent> 
         }
         NodeEvent::RolledBack { witness } => TraceEvent { what: "log rolled back", peer: Some(witness), ..at("fault") },
         NodeEvent::Maintained(is_done) => TraceEvent { what: if is_done { "" } else { "failed" }, ..at("upkeep") },
+        NodeEvent::Phase { operation, phase, round_trips } => {
+            TraceEvent { what: phase.name(), number: operation.0, digest: round_trips.into(), ..at("phase") }
+        }
         NodeEvent::Agent(_) | NodeEvent::Versioned { .. } | NodeEvent::Adopted => return None,
+        NodeEvent::Blocked(_) | NodeEvent::Applied(_) => return None,
     })
 }
 

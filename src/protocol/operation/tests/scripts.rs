@@ -186,7 +186,8 @@ impl Driver {
                 let ballot = ballot.map_or(Version::ZERO, version);
                 let mut answer = answer(&kind, number, [version(floor), ballot], &key);
                 if let Ok(Reply::Value { entry: Some(entry), .. }) = &mut answer {
-                    entry.lineage = Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))).try_into().ok();
+                    entry.lineage =
+                        (Vec::from_iter(ids.0.iter().map(|id| version((*id).into()))), None).try_into().ok();
                     entry.value = text.map(|text| text.as_bytes().into()).or(entry.value.take());
                 }
                 self.operation().on_reply(NodeId(from), answer);

@@ -12,7 +12,8 @@ use crate::protocol::witness::{LogClaim, LogMark};
 use crate::ring::Member;
 use crate::ring::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{
-    Entry, Epoch, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, Version,
+    Entry, Epoch, Intent, Key, Lineage, NodeId, RangeDigest, RangeFloor, RunId, Time, Token, TokenRange, TransactionId,
+    Version,
 };
 
 pub(super) const EPOCH: Epoch = Epoch(300);
@@ -101,6 +102,9 @@ fn requests() -> Vec<Request> {
     let versions = vec![(key.clone(), version), (self::key(40), Version::ZERO)];
     let put = |form, origin| Request::Put { epoch, key: key.clone(), entry: entry(form), origin };
     let updated = Entry { lineage: Some(Lineage::of(Version::ZERO).followed_by(version)), ..entry(1) };
+    let transaction = TransactionId::new(version, key.token());
+    let intent = Intent { transaction, value: entry(1).value, expires: Some(version.time) };
+    let placed = Entry { lineage: Some(Lineage::of(version).with_intent(Some(intent))), ..entry(1) };
     vec![
         put(0, Origin::Client),
         put(1, Origin::Hint),
@@ -125,6 +129,8 @@ fn requests() -> Vec<Request> {
         Request::Prepare { epoch, key: key.clone(), ballot: version },
         Request::Put { epoch, key: key.clone(), entry: updated, origin: Origin::Accept },
         Request::Entries { epoch, keys: vec![key.ballot(), key.clone()] },
+        Request::Put { epoch, key: key.clone(), entry: placed, origin: Origin::Accept },
+        Request::Entries { epoch, keys: vec![Key::record(transaction), Key::record(transaction).ballot()] },
     ]
 }
 

@@ -102,6 +102,11 @@ impl Service for Fake {
                 held.extend(value.map(|value| (key.clone(), (value, version))));
                 (version, existed)
             }
+            KeyAction::Transaction(transaction) => {
+                self.note(format!("transaction {asked}"));
+                let values = transaction.reads.iter().map(|key| self.held.lock().unwrap().get(key).cloned()).collect();
+                return Ok(OpReport::Committed(crate::api::TransactionReport { values, took: Time(0) }));
+            }
             KeyAction::Delete => {
                 let existed = self.held.lock().unwrap().remove(&key).is_some();
                 (self.note(format!("delete {asked}")), existed)
@@ -135,6 +140,7 @@ impl Service for Fake {
             version: read.1,
             visible: true,
             expires: false,
+            has_intent: false,
         };
         let page = rest.by_ref().take(limit).map(listed).collect();
         Ok((page, rest.next().is_some()))

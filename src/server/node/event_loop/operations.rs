@@ -7,10 +7,11 @@ use tokio::sync::oneshot;
 
 use super::NodeLoop;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
-use crate::api::{ClusterSettings, Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
+use crate::api::{ClusterSettings, Error, KeyRequest, OpReport, ReadReport, TransactionReport, WriteReport};
 use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
+use crate::protocol::transaction::Conclusion;
 use crate::types::{Entry, NodeId, Time};
 
 /// A client's request, on its way to the event loop.
@@ -46,10 +47,10 @@ impl NodeLoop {
 
         let KeyRequest { key, action, options } = request;
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
-        let level = options.level.unwrap_or(if matches!(action, KeyAction::Get) { levels.read } else { levels.write });
+        let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let now = self.now();
-        let deadline = now.monotonic.plus(timeout.unwrap_or(default_timeout));
         let op = action.into_op(options.ttl.map(|ttl| now.shared.plus(ttl)));
+        let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
 
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
@@ -58,14 +59,25 @@ impl NodeLoop {
     }
 
     pub fn on_answer(&mut self, answer: ClientAnswer) {
-        let Some(reply) = self.operations.waiting.remove(&answer.operation) else { return };
+        let operation = answer.operation;
         let result = self.reply_to(answer);
+        self.finish(operation, result);
+    }
+
+    pub fn on_conclusion(&mut self, operation: OperationId, conclusion: Conclusion) {
+        let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took: Time(0) }));
+        self.finish(operation, report.map_err(|error| outcome::transaction_error(error, self.me(), self)));
+    }
+
+    fn finish(&mut self, operation: OperationId, result: Result<OpReport, Error>) {
+        let Some(reply) = self.operations.waiting.remove(&operation) else { return };
         match result {
             Ok(_) => self.operations.ok += 1,
             Err(
                 Error::WriteTimeout { .. }
                 | Error::ReadTimeout { .. }
                 | Error::ReplicaDisks { .. }
+                | Error::CommitUnknown { .. }
                 | Error::Contended { may_have_written: true },
             ) => self.operations.indeterminate += 1,
             Err(_) => self.operations.failed += 1,
@@ -91,7 +103,7 @@ impl NodeLoop {
             Ok(Outcome::Found { entry, acks, repaired }) => Ok(OpReport::Read(ReadReport {
                 key: key.bytes().to_vec(),
                 value: entry.as_ref().and_then(|entry| entry.visible(now).cloned()),
-                version: entry.as_ref().map(Entry::id),
+                version: entry.as_ref().and_then(Entry::written_at),
                 expires: entry.and_then(|entry| entry.expires),
                 replicas,
                 acks: names(acks.as_slice()),

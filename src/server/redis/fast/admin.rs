@@ -9,7 +9,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::api::Error;
+use crate::api::{Error, no_session};
 use crate::command::{Command, CommandError, ParsedCommand, Response, execute};
 use crate::embedded::StoreBackend;
 
@@ -24,6 +24,7 @@ pub fn run(
     match command {
         Command::History { .. } => return needs_terminal("use your client's history"),
         Command::Timing { .. } => return needs_terminal("use redis-cli --latency"),
+        Command::Transaction(_) => return Err(no_session().into()),
         Command::Exit => return needs_simulation("QUIT closes the connection, Ctrl-C stops the server"),
         _ => {}
     }

@@ -19,6 +19,7 @@ use crate::server::redis::batch::{JobBatch, KEYS_PER_FETCH};
 use crate::server::redis::commands::{OK, StoreCall};
 use crate::server::redis::engine::{self, HttpCall, Job, JobKind, RedisCall, ReplyTo, TxStep};
 use crate::server::redis::resp::Resp;
+use crate::server::redis::working_set::QueuedWrite;
 use crate::server::redis::{keyspace, prompt};
 use crate::types::{Entry, Key};
 
@@ -64,16 +65,26 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
         }
     }
 
-    // A transaction may write a key more than once. Its writes start in order, so the last one wins.
-    let writes = batch.run().iter().map(|write| {
-        // A tombstone has no expiry.
-        let expires = write.value.as_ref().and(write.expires);
-        (write.key.clone(), ClientOp::Put { value: write.value.clone(), expires })
-    });
-    let results = context.perform(writes.collect()).await;
+    for group in batch.run() {
+        let put = |write: &QueuedWrite| {
+            // A tombstone has no expiry.
+            let expires = write.value.as_ref().and(write.expires);
+            (write.key.clone(), ClientOp::Put { value: write.value.clone(), expires })
+        };
+        let request = group.transaction(&batch.keys).and_then(|it| KeyRequest::transaction(it, &Default::default()));
+        let operations = match request {
+            Some(KeyRequest { key, action, .. }) => vec![(key, action.into_op(None))],
+            None => batch.keys.writes[group.writes.clone()].iter().map(put).collect(),
+        };
+        for (write, result) in group.writes.zip(context.perform(operations).await) {
+            if let Err(error) = result {
+                batch.fail(write, &error);
+            }
+        }
+    }
 
     let mut result = Resp::Nil;
-    batch.finish(results, &mut |_, reply| result = reply);
+    batch.finish(&mut |_, reply| result = reply);
     result
 }
 
@@ -155,28 +166,29 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
         return Ok(Response::ClientsEnded(report.await));
     }
 
-    for (key, is_put) in statement_keys(&command) {
-        if is_put && let Ok(key) = Key::new(key) {
-            context.reactor().watched_keys.note_writes([&key]);
-        }
-    }
+    let put = statement_keys(&command).filter(|(_, is_put)| *is_put);
+    let put: Vec<Key> = put.filter_map(|(key, _)| Key::new(key).ok()).collect();
     let mut execution = Execution::new(command);
-    context.until(|reactor| execution.poll(&mut reactor.cluster)).await
+    let result = context.until(|reactor| execution.poll(&mut reactor.cluster)).await;
+    if !matches!(&result, Err(CommandError::Cluster(error)) if !error.is_indeterminate()) {
+        context.reactor().watched_keys.note_writes(&put);
+    }
+    result
 }
 
 /// Answers an HTTP call.
 pub async fn answer_http(context: &TaskContext, call: HttpCall) {
     match call {
-        HttpCall::Request { request: KeyRequest { key, action, options }, reply } => {
-            let mode = if matches!(action, KeyAction::Get) { LockMode::Shared } else { LockMode::Exclusive };
-            let _locked = context.lock(key_locks([(key.clone(), mode)])).await;
-            // Deleting a key that is absent is no change. Any other delete changes the version.
-            if matches!(action, KeyAction::Put(_) | KeyAction::Change(_)) {
-                context.reactor().watched_keys.note_writes([&key]);
-            }
+        HttpCall::Request { request, reply } => {
+            let _locked = context.lock(request_locks(&request)).await;
+            let put = request.put_keys();
+            let KeyRequest { key, action, options } = request;
             let expires = options.ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
-            let mut results = context.perform(vec![(key, action.into_op(expires))]).await;
-            _ = reply.send(results.remove(0));
+            let result = context.perform(vec![(key, action.into_op(expires))]).await.remove(0);
+            if result.as_ref().err().is_none_or(Error::is_indeterminate) {
+                context.reactor().watched_keys.note_writes(&put);
+            }
+            _ = reply.send(result);
         }
         HttpCall::List { after, limit, reply } => {
             let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
@@ -206,6 +218,16 @@ fn job_locks(kind: &JobKind) -> Vec<LockRequest> {
     }
 }
 
+fn request_locks(KeyRequest { key, action, .. }: &KeyRequest) -> Vec<LockRequest> {
+    let mode = |is_write| if is_write { LockMode::Exclusive } else { LockMode::Shared };
+    match action {
+        KeyAction::Transaction(transaction) => key_locks(
+            transaction.keys().into_iter().map(|key| (key.clone(), mode(transaction.writes.contains_key(key)))),
+        ),
+        _ => key_locks([(key.clone(), mode(action.is_write()))]),
+    }
+}
+
 fn statement_locks(command: &Command) -> Vec<LockRequest> {
     match command {
         Command::ClearData { confirmed: true } => vec![(None, LockMode::Exclusive)],
@@ -231,7 +253,10 @@ fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest
 /// Returns the keys of a statement, each with true if the statement puts it.
 fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
     let (keys, is_put): (Vec<&Vec<u8>>, bool) = match command {
-        Command::Put { key, .. } | Command::Change { key, .. } | Command::ExplainPut { key, .. } => (vec![key], true),
+        Command::Put { key, .. }
+        | Command::Change { key, .. }
+        | Command::ExplainPut { key, .. }
+        | Command::ExplainChange { key, .. } => (vec![key], true),
         Command::PutMany { pairs, .. } => (pairs.iter().map(|(key, _)| key).collect(), true),
         Command::Get { key, .. }
         | Command::Exists { key, .. }

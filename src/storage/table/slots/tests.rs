@@ -31,13 +31,14 @@ fn slot() -> impl Strategy<Value = Slot> {
     let expires = prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
     let at = (any::<u32>(), any::<u32>(), 0..=MAX_RECORD_BYTES as u32);
     let at = at.prop_map(|(segment, offset, length)| Location { segment, offset, length });
-    (version, expires, any::<[bool; 2]>(), at, any::<u32>()).prop_map(
-        |(version, expires, [tombstone, has_lineage], at, cached)| Slot {
+    (version, expires, any::<[bool; 3]>(), at, any::<u32>()).prop_map(
+        |(version, expires, [tombstone, has_lineage, has_intent], at, cached)| Slot {
             version,
             expires: expires.map(Time),
             tombstone,
             at,
             has_lineage,
+            has_intent,
             cached: CacheIndex(cached),
         },
     )
@@ -108,7 +109,15 @@ fn prefetch_address_finds_most_keys() {
     let addresses = LineAddresses::new(3);
     let mut slots = Slots::new(addresses.clone(), 1);
     let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
-    let slot = Slot { version, expires: None, tombstone: false, at, cached: CacheIndex::NONE, has_lineage: false };
+    let slot = Slot {
+        version,
+        expires: None,
+        tombstone: false,
+        at,
+        cached: CacheIndex::NONE,
+        has_lineage: false,
+        has_intent: false,
+    };
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
@@ -134,6 +143,7 @@ fn buckets_shrink_after_removals() {
         at,
         cached: CacheIndex::NONE,
         has_lineage: false,
+        has_intent: false,
     };
     for number in 0..3_000 {
         slots.insert(&key(number), slot);

@@ -27,8 +27,10 @@ write_batched  1,545,595    1.50     250  puts; latency of a batch of 64
 read           1,545,595    1.50     250  gets from the cache
 read_cold      1,545,595    1.50     250  gets from the log files
 mixed          1,545,595    1.50     250  half puts, half gets
+transaction    1,545,595    1.50     250  reads and writes of two keys
 simulated cluster (the prompt): in memory, 1 thread
 simulated      1,545,595    1.50     250  half puts, half gets
+simulated_cas  1,545,595    1.50     250  conditional writes
 embedded store (the library): files in /tmp, 1 thread
 recovery       1,545,595       -       -  log records read at startup
 

@@ -11,7 +11,9 @@ use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeRepo
 use crate::cluster::check::convergence;
 use crate::cluster::{Cluster, OperationId, Probe};
 use crate::command::numbers::counted;
-use crate::tools::campaign::plan::{NemesisOp, Outage};
+use crate::node::SWEEP_EVERY;
+use crate::tools::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::tools::campaign::transactions::{is_of_transactions, plan_request};
 use crate::tools::campaign::updates::is_hot;
 use crate::types::{Level, Time};
 
@@ -59,6 +61,7 @@ impl SeedRun<'_> {
             return self.check_history();
         }
 
+        self.finish_transactions()?;
         if let Some(only) = self.plan.only {
             self.rely_on(only)?;
         }
@@ -102,6 +105,27 @@ impl SeedRun<'_> {
     pub(super) fn operate(&mut self, op: NemesisOp) -> Option<Error> {
         self.say(op.to_string());
         self.apply(&op).err()
+    }
+
+    /// AV-2: checks that the nodes finish all transactions by themselves. Then it reads all keys of transactions once more.
+    fn finish_transactions(&mut self) -> RunResult {
+        let is_transaction =
+            |step: &_| matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Transaction(..), .. }));
+        if !self.plan.steps.iter().any(is_transaction) {
+            return Ok(());
+        }
+
+        self.say("wait until no node has an intent or a record".to_owned());
+        // A sweep acts on what the one before has seen, and the first of them may fail.
+        self.await_end_of(TIMEOUT.plus(Time(3 * SWEEP_EVERY.0)), |cluster| {
+            convergence::unfinished_transaction(cluster.world())
+        })?;
+        for kind in [TransactionOp::ReadAll, TransactionOp::Audit] {
+            let request = plan_request(kind, 0);
+            self.say(PlanStep::Request(request.clone()).to_string());
+            self.clients.start(&mut self.cluster, &request);
+        }
+        self.wait_until(TIMEOUT, |run| run.clients.open.is_empty())
     }
 
     fn check_history(&self) -> RunResult {
@@ -169,8 +193,8 @@ impl SeedRun<'_> {
         let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
         // The other half of the keys keeps its values for the removal.
         let mut half: KeySet = self.clients.keys.iter().step_by(2).cloned().collect();
-        // A put that meets a ballot has to read too.
-        half.retain(|key| can_read || !is_hot(key));
+        // A put that meets a ballot has to read too. The keys of transactions are read once more, for their history.
+        half.retain(|key| (can_read || !is_hot(key)) && !is_of_transactions(key));
         self.use_keys(&half, [Level::Quorum], can_read)?;
         self.outcome.probes.insert(Probe::QuorumAlone, 1);
         self.remove_or_fail(absent)
@@ -215,6 +239,13 @@ impl SeedRun<'_> {
 
     fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
+        // An earlier change has a leader, but without these nodes some of its keys have no quorum.
+        if matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
+            && !convergence::has_quorum_without(self.cluster.world(), dead)
+        {
+            self.outcome.is_stranded = true;
+            return Ok(());
+        }
         violation("MOVE-4", format!("the forced removal of {}", dead.join(" ")), an_error(error), "success")
     }
 

@@ -28,6 +28,7 @@ fn decided(op: ClientOp) -> (Cluster, ClientAnswer) {
         for output in outputs {
             match output {
                 NodeOutput::Answer(answer) => return (cluster, *answer),
+                NodeOutput::Conclusion(..) => unreachable!("no key has an intent"),
                 NodeOutput::Send(envelope) => cluster.world.send(envelope, &mut cluster.observers),
                 NodeOutput::Event(event) => {
                     cluster.observers.observe(&cluster.world, Observation::Reported { node: A, event: &event })

@@ -181,9 +181,12 @@ fn every_command_runs_or_is_rejected() {
         "wait",
     ];
     // The first open files, which no client may; the last have a test of their own.
-    for spec in
-        SPECS.iter().filter(|spec| !["load", "dump", "save", "source", "history", "timing"].contains(&spec.name))
-    {
+    let skipped = ["load", "dump", "save", "source", "history", "timing"];
+    for spec in SPECS.iter().filter(|spec| !skipped.contains(&spec.name)) {
+        if ["begin", "switch", "commit", "abort"].contains(&spec.name) {
+            assert_says(&store(), spec.name, &["KV-E147", "use MULTI"]);
+            continue;
+        }
         let said = say(&store(), &spec.example.replace("node4", "node6"));
         let refusal = format!("KV-E143 {} is not available with --fast; ", spec.name);
         match refused.iter().position(|name| *name == spec.name) {

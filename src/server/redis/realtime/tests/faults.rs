@@ -223,7 +223,7 @@ const CLIENTS: u64 = 8;
 const KEYS: u64 = 4;
 
 #[test]
-fn partial_mset_error_counts_unchanged_keys() {
+fn mset_without_a_quorum_changes_no_key() {
     let mut world = World::new(1);
     let keys: Vec<String> = (0..20).map(|key| format!("key{key}")).collect();
     let set_all = |world: &mut World, value: &str| {
@@ -238,12 +238,8 @@ fn partial_mset_error_counts_unchanged_keys() {
     assert_eq!(set_all(&mut world, "0"), Resp::Simple("OK"));
     kill(&mut world, "kill node1; kill node2");
     let Resp::Error(error) = set_all(&mut world, "1") else { panic!("some keys have no quorum") };
-    assert!(error.starts_with("KV-E202 ") && !error.contains("nothing was changed"), "{error}");
+    assert!(error.starts_with("KV-E201 ") && error.contains(": nothing was changed; "), "{error}");
     world.tell("restart node1; restart node2");
     world.pass(Time(5 * Time::SECOND.0));
-    let kept = keys.iter().filter(|key| world.get(key) == bulk("0")).count();
-    assert!(error.contains(&format!(" {kept} of 20 keys did not change; ")), "{kept}: {error}");
-    kill(&mut world, "kill node1; kill node2; kill node3; kill node4");
-    let Resp::Error(error) = set_all(&mut world, "2") else { panic!("no key has a quorum") };
-    assert!(error.starts_with("KV-E201 ") && error.contains(": nothing was changed; "), "{error}");
+    assert!(keys.iter().all(|key| world.get(key) == bulk("0")));
 }

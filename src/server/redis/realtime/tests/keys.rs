@@ -138,15 +138,14 @@ fn jobs_on_different_keys_run_concurrently() {
 #[test]
 fn in_flight_operations_are_limited() {
     let mut world = World::new(5);
-    let words: Vec<String> = (0..3 * MAX_RUNNING).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let set = world.call(1, &MSET, &words);
+    let keys: Vec<String> = (0..3 * MAX_RUNNING).map(|nth| format!("key{nth}")).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    let gets = Vec::from_iter((1..).zip(keys.chunks(128)).map(|(client, keys)| world.call(client, &MGET, keys)));
     world.turn();
     assert_eq!(world.operations(), (MAX_RUNNING, 2 * MAX_RUNNING));
-    let small = world.call(2, &GET, &["another"]);
-    assert_eq!(world.reply(set), Resp::Simple("OK"));
-    assert_eq!(world.reply(small), Resp::Nil);
-    assert_eq!(world.get("key3000"), bulk("3000"));
+    for get in gets {
+        assert_eq!(world.reply(get), Resp::Array(vec![Resp::Nil; 128]));
+    }
 }
 
 #[test]

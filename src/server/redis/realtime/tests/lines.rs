@@ -24,10 +24,13 @@ fn every_command_runs_or_is_rejected() {
     refused.sort_unstable();
     refused.dedup();
     let expected = [
+        "abort",
         "advance",
         "back",
         "balance",
+        "begin",
         "benchmark",
+        "commit",
         "compare",
         "demo",
         "dump",
@@ -42,6 +45,7 @@ fn every_command_runs_or_is_rejected() {
         "save",
         "source",
         "step",
+        "switch",
         "timing",
         "validate",
         "wait",

@@ -90,13 +90,13 @@ fn foreign_files_are_refused() {
 #[test]
 fn newer_format_is_refused() {
     let mut newer = made(header(1, None), 1..=2);
-    newer[8] = 4;
+    newer[8] = 5;
     // A newer kvsim has computed its own checksum. With ours, the version would be a flipped bit.
     newer[HEADER_BYTES - 1] ^= 1;
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
-    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 4, but this kvsim supports only up to 3; use a newer kvsim");
+    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 5, but this kvsim supports only up to 4; use a newer kvsim");
 }
 
 #[test]

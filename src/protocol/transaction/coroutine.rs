@@ -1,0 +1,176 @@
+//! The interface between a procedure and its driver.
+//!
+//! A procedure is an `async` function, so that it reads as the list of its steps. It needs no runtime: each `await` leaves
+//! a [`Demand`] in a mailbox and returns to the driver, which polls again when it has the results.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{self, Poll, Waker};
+
+use crate::protocol::operation::{Outcome, Unavailable};
+use crate::types::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use crate::types::{Entry, IntentChange, Key, KeyChange, Time, Value, Version, named_enum};
+
+/// A procedure that ends with a `T`. Equal inputs give equal demands.
+pub struct Procedure<T> {
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
+    context: Context,
+}
+
+/// The next thing that the driver of a [`Procedure`] must do.
+#[derive(Debug)]
+pub enum Demand<T> {
+    /// Run these steps at a majority, all at once, and resume with their results in the same order.
+    Run(Phase, Vec<(Key, KeyStep)>),
+    /// Resume after this time, without results.
+    Pause(Time),
+    /// The procedure has ended. Do not resume it.
+    Done(T),
+}
+
+/// An operation on one key.
+#[derive(Clone, Debug)]
+pub enum KeyStep {
+    /// A get that returns the entry with its intent.
+    Get,
+    /// A plain put or delete.
+    Put { value: Option<Value>, expires: Option<Time> },
+    /// An update. It writes nothing if the entry has an intent.
+    Change { change: KeyChange, expires: Option<Time> },
+    /// An update of the intent.
+    Intent(IntentChange),
+}
+
+impl KeyStep {
+    /// Returns the number of round trips that it takes in a cluster, unless it is repeated or has to repair.
+    pub fn round_trips(&self) -> u8 {
+        match self {
+            KeyStep::Get | KeyStep::Put { .. } => 1,
+            KeyStep::Change { .. } | KeyStep::Intent(_) => 2,
+        }
+    }
+}
+
+named_enum! {
+    /// The purpose of some steps, for traces.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Phase {
+        Read = "read the keys",
+        CreateRecord = "create the record",
+        PlaceIntents = "place intents",
+        Validate = "validate",
+        Commit = "commit",
+        ApplyIntents = "apply intents",
+        RemoveIntents = "remove intents",
+        DeleteRecord = "delete the record",
+        ReadRecord = "read another's record",
+        Abort = "abort the other",
+    }
+}
+
+/// The result of a [`KeyStep`].
+pub type StepResult = Result<StepSuccess, Box<StepFailure>>;
+
+/// The state of a key after a step.
+#[derive(Clone, Debug)]
+pub struct StepSuccess {
+    /// The key's entry. For a missing key it is a tombstone at the floor.
+    pub entry: Entry,
+    /// `true` for a put, and for a change that has taken effect.
+    pub has_written: bool,
+}
+
+/// A step that has not reached its majority.
+#[derive(Clone, Debug)]
+pub struct StepFailure {
+    pub key: Key,
+    pub outcome: Result<Outcome, Unavailable>,
+}
+
+impl StepFailure {
+    /// Returns `true` if a step that writes may still take effect.
+    pub fn may_have_written(&self) -> bool {
+        matches!(self.outcome, Ok(Outcome::Indeterminate(_) | Outcome::Contended { may_have_written: true }))
+    }
+
+    /// Returns `true` if other writes of the key, or the deadline, have kept the step from its end.
+    pub fn is_contended(&self) -> bool {
+        matches!(self.outcome, Ok(Outcome::Contended { .. }))
+    }
+}
+
+/// The driver's clocks at the moment of a resumption.
+#[derive(Clone, Copy, Debug)]
+pub struct Clocks {
+    /// The time by which values expire.
+    pub now: Time,
+    /// A new version, which nothing else uses.
+    pub version: Version,
+}
+
+impl<T> Procedure<T> {
+    pub(super) fn new<F: Future<Output = T> + Send + 'static>(start: impl FnOnce(Context) -> F) -> Procedure<T> {
+        let clocks = Clocks { now: Time(0), version: Version::ZERO };
+        let context = Context(Arc::new(Mutex::new(Mailbox { clocks, demand: None, results: Vec::new() })));
+        Procedure { future: Box::pin(start(context.clone())), context }
+    }
+
+    /// Runs the procedure up to its next demand. `results` answer the last one.
+    pub fn resume(&mut self, clocks: Clocks, results: Vec<StepResult>) -> Demand<T> {
+        *self.context.mailbox() = Mailbox { clocks, demand: None, results };
+        if let Poll::Ready(output) = self.future.as_mut().poll(&mut task::Context::from_waker(Waker::noop())) {
+            return Demand::Done(output);
+        }
+        match self.context.mailbox().demand.take() {
+            Some(Demand::Run(phase, steps)) => Demand::Run(phase, steps),
+            Some(Demand::Pause(time)) => Demand::Pause(time),
+            _ => unreachable!("a procedure waits only for its driver"),
+        }
+    }
+}
+
+impl<T> fmt::Debug for Procedure<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Procedure").finish_non_exhaustive()
+    }
+}
+
+/// A procedure's way to its driver.
+#[derive(Clone)]
+pub(super) struct Context(Arc<Mutex<Mailbox>>);
+
+struct Mailbox {
+    clocks: Clocks,
+    demand: Option<Demand<()>>,
+    results: Vec<StepResult>,
+}
+
+impl Context {
+    pub fn clocks(&self) -> Clocks {
+        self.mailbox().clocks
+    }
+
+    pub async fn run(&self, phase: Phase, steps: Vec<(Key, KeyStep)>) -> Vec<StepResult> {
+        self.wait_for(Demand::Run(phase, steps)).await;
+        std::mem::take(&mut self.mailbox().results)
+    }
+
+    pub async fn run_one(&self, phase: Phase, key: &Key, step: KeyStep) -> StepResult {
+        self.run(phase, vec![(key.clone(), step)]).await.swap_remove(0)
+    }
+
+    pub async fn pause(&self, time: Time) {
+        self.wait_for(Demand::Pause(time)).await;
+    }
+
+    async fn wait_for(&self, demand: Demand<()>) {
+        self.mailbox().demand = Some(demand);
+        // The driver takes the demand before it polls again.
+        poll_fn(|_| if self.mailbox().demand.is_some() { Poll::Pending } else { Poll::Ready(()) }).await;
+    }
+
+    fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

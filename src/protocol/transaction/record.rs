@@ -1,0 +1,59 @@
+//! The record of a transaction: the value of a [hidden key](Key::record) that decides whether its intents count.
+
+use bytes::{Buf, BufMut};
+
+use super::coroutine::KeyStep;
+use crate::types::{Condition, Key, KeyChange, Value};
+
+/// A record. The default stands for a missing one: its transaction was aborted, or has cleaned up.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Record {
+    pub is_committed: bool,
+    /// The written keys, in order.
+    pub keys: Vec<Key>,
+}
+
+impl Record {
+    /// Returns its bytes: 0 for pending or 1 for committed, then each key after its length in two bytes.
+    pub fn encode(&self) -> Value {
+        let mut bytes = vec![u8::from(self.is_committed)];
+        for key in &self.keys {
+            bytes.put_u16_le(key.bytes().len() as u16);
+            bytes.put_slice(key.bytes());
+        }
+        bytes.into()
+    }
+
+    /// Returns `None` unless `bytes` are those of a record.
+    pub fn decode(bytes: &[u8]) -> Option<Record> {
+        let [state @ (0 | 1), rest @ ..] = bytes else { return None };
+        let mut rest = rest;
+        let mut keys = Vec::new();
+        while !rest.is_empty() {
+            let length = usize::from(rest.try_get_u16_le().ok()?);
+            keys.push(Key::new(rest.split_off(..length)?).ok()?);
+        }
+        Some(Record { is_committed: *state == 1, keys })
+    }
+
+    /// Returns the step that commits, if the record is still this pending one.
+    pub fn commit(&self) -> KeyStep {
+        let committed = Record { is_committed: true, keys: self.keys.clone() };
+        self.replace_by(Some(committed.encode()))
+    }
+
+    /// Returns the step that deletes the record, if it is still this one. For a pending record that is the abort.
+    pub fn delete(&self) -> KeyStep {
+        self.replace_by(None)
+    }
+
+    fn replace_by(&self, value: Option<Value>) -> KeyStep {
+        let condition = Condition::Value(self.encode());
+        KeyStep::Change { change: KeyChange::Write { value, condition }, expires: None }
+    }
+}
+
+/// Returns `true` for the bytes of a committed record. It does not decode the keys.
+pub fn is_committed(record: &[u8]) -> bool {
+    record.first() == Some(&1)
+}

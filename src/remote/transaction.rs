@@ -1,0 +1,187 @@
+//! The JSON of `POST /txn`, for the client and for the server.
+//!
+//! ```text
+//! {"if":  [{"key": "a", "value": "100"}, {"key": "b", "version": "1004210.1.0"}, {"key": "c", "exists": false}],
+//!  "get": [{"key": "d"}],
+//!  "put": [{"key": "a", "value": "90"}, {"key": "c", "value": "10", "ttl_us": 5000000}],
+//!  "del": [{"key": "b"}]}
+//! ```
+//!
+//! The response has a list `values`, with a key, a value and a version for each `get`. Bytes that are not UTF-8 go into
+//! `key_base64` and `value_base64`.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Diagnostic, Error, ErrorCode};
+use crate::types::{Condition, Expiry, Found, Key, KeyWrite, Time, Transaction, Value, escape};
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct RequestBody {
+    #[serde(rename = "if")]
+    conditions: Vec<Item>,
+    get: Vec<Item>,
+    put: Vec<Item>,
+    del: Vec<Item>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ResponseBody {
+    values: Vec<Item>,
+}
+
+/// An element of any list. Each list allows only some of the fields.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Item {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exists: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_us: Option<u64>,
+}
+
+impl Item {
+    fn new(key: &Key, value: Option<&Value>) -> Item {
+        let (key, key_base64) = text_or_base64(key.bytes());
+        let (value, value_base64) = value.map(|value| text_or_base64(value)).unwrap_or_default();
+        Item { key, key_base64, value, value_base64, ..Item::default() }
+    }
+
+    fn take_key(&mut self) -> Result<Key, Error> {
+        let bytes = bytes_of(self.key.take(), self.key_base64.take())?;
+        Ok(Key::new(bytes.ok_or_else(|| invalid("an element has no key"))?)?)
+    }
+
+    fn take_value(&mut self) -> Result<Option<Value>, Error> {
+        bytes_of(self.value.take(), self.value_base64.take())
+    }
+
+    fn take_condition(&mut self) -> Result<Condition, Error> {
+        Ok(match (self.take_value()?, self.version.take(), self.exists.take()) {
+            (Some(value), None, None) => Condition::Value(value),
+            (None, Some(version), None) => Condition::Version(version.parse().map_err(invalid)?),
+            (None, None, Some(true)) => Condition::Present,
+            (None, None, Some(false)) => Condition::Absent,
+            _ => return Err(invalid("a condition needs exactly one of value, version and exists")),
+        })
+    }
+
+    /// Fails if a field was not taken. Ignoring it could drop a condition.
+    fn finish(self, list: &str) -> Result<(), Error> {
+        if self == Item::default() { Ok(()) } else { Err(invalid(&format!("an element of {list} has an extra field"))) }
+    }
+}
+
+/// Returns the body of the request. A value that expires at a fixed time gets no TTL: a client never has one.
+pub fn encode_request(transaction: &Transaction) -> Vec<u8> {
+    let mut body = RequestBody::default();
+    for (key, condition) in &transaction.conditions {
+        body.conditions.push(match condition {
+            Condition::Value(value) => Item::new(key, Some(value)),
+            Condition::Version(version) => Item { version: Some(version.to_string()), ..Item::new(key, None) },
+            Condition::Present => Item { exists: Some(true), ..Item::new(key, None) },
+            Condition::Absent => Item { exists: Some(false), ..Item::new(key, None) },
+        });
+    }
+    body.get = transaction.reads.iter().map(|key| Item::new(key, None)).collect();
+    for (key, KeyWrite { value, expiry }) in &transaction.writes {
+        let ttl_us = if let Expiry::After(ttl) = expiry { Some(ttl.0) } else { None };
+        let list = if value.is_some() { &mut body.put } else { &mut body.del };
+        list.push(Item { ttl_us, ..Item::new(key, value.as_ref()) });
+    }
+    // Serializing strings and numbers to memory cannot fail.
+    serde_json::to_vec(&body).unwrap_or_default()
+}
+
+/// Parses the body of a request.
+///
+/// # Errors
+/// E401 if it is malformed, or has two conditions or two writes for one key. E130 for an invalid key.
+pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
+    let body: RequestBody = serde_json::from_slice(body).map_err(|error| invalid(&error.to_string()))?;
+    let twice = |what: &str, key: &Key| invalid(&format!("'{}' has two {what}", escape::abbreviated(key.bytes())));
+    let mut transaction = Transaction::default();
+    for mut item in body.conditions {
+        let key = item.take_key()?;
+        if transaction.conditions.insert(key.clone(), item.take_condition()?).is_some() {
+            return Err(twice("conditions", &key));
+        }
+        item.finish("if")?;
+    }
+    for mut item in body.get {
+        transaction.reads.push(item.take_key()?);
+        item.finish("get")?;
+    }
+
+    let puts = body.put.into_iter().map(|item| ("put", item));
+    for (list, mut item) in puts.chain(body.del.into_iter().map(|item| ("del", item))) {
+        let key = item.take_key()?;
+        let mut write = KeyWrite::DELETE;
+        if list == "put" {
+            let value = item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
+            write = KeyWrite::put(value, item.ttl_us.take().map(Time));
+        }
+        if transaction.writes.insert(key.clone(), write).is_some() {
+            return Err(twice("writes", &key));
+        }
+        item.finish(list)?;
+    }
+    Ok(transaction)
+}
+
+/// Returns the response to a transaction that has found `values` for its `reads`.
+pub fn encode_response(reads: &[Key], values: &[Found]) -> serde_json::Value {
+    let item = |(key, found): (&Key, &Found)| match found {
+        Some((value, version)) => Item { version: Some(version.to_string()), ..Item::new(key, Some(value)) },
+        None => Item { exists: Some(false), ..Item::new(key, None) },
+    };
+    serde_json::json!(ResponseBody { values: reads.iter().zip(values).map(item).collect() })
+}
+
+/// Parses the body of a successful response.
+pub fn decode_response(body: &[u8]) -> Option<Vec<Found>> {
+    let ResponseBody { values } = serde_json::from_slice(body).ok()?;
+    let found = |mut item: Item| match item.take_value().ok()? {
+        Some(value) => Some(Some((value, item.version?.parse().ok()?))),
+        None => Some(None),
+    };
+    values.into_iter().map(found).collect()
+}
+
+fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
+    match str::from_utf8(bytes) {
+        Ok(text) => (Some(text.to_owned()), None),
+        Err(_) => (None, Some(BASE64_STANDARD.encode(bytes))),
+    }
+}
+
+fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<Option<Value>, Error> {
+    match (text, base64) {
+        (text, None) => Ok(text.map(|text| text.as_bytes().into())),
+        (None, Some(base64)) => Ok(Some(BASE64_STANDARD.decode(base64).map_err(|_| invalid("bad Base64"))?.into())),
+        (Some(_), Some(_)) => Err(invalid("an element has a field both as text and in Base64")),
+    }
+}
+
+fn invalid(problem: &str) -> Error {
+    let hint = r#"send JSON such as {"if": [{"key": "a", "value": "1"}], "put": [{"key": "a", "value": "2"}]}"#;
+    let problem: String = problem.chars().take(MAX_PROBLEM_CHARS).collect();
+    Error::Relayed(Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}")).hint(hint))
+}
+
+/// The parser's message may quote a whole field of the request.
+const MAX_PROBLEM_CHARS: usize = 200;
+
+#[cfg(test)]
+mod tests;

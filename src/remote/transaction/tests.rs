@@ -1,0 +1,42 @@
+use super::*;
+use crate::types::Version;
+
+fn key(bytes: &[u8]) -> Key {
+    Key::new(bytes).unwrap()
+}
+
+#[test]
+fn request_and_response_survive_encoding() {
+    let (binary, version) = (Value::from(&b"\xff\x00"[..]), Version { time: Time(7), ..Version::ZERO });
+    let conditions =
+        [Condition::Absent, Condition::Present, Condition::Value(binary.clone()), Condition::Version(version)];
+    let transaction = Transaction {
+        conditions: (b'a'..).map(|name| key(&[name])).zip(conditions).collect(),
+        reads: vec![key(b"\xfe"), key(b"a")],
+        writes: [(key(b"a"), KeyWrite::put(binary.clone(), Some(Time(5)))), (key(b"\xfe"), KeyWrite::DELETE)].into(),
+    };
+    assert_eq!(decode_request(&encode_request(&transaction)).unwrap(), transaction);
+
+    let values = vec![Some((binary, version)), None];
+    let response = encode_response(&transaction.reads, &values).to_string();
+    assert_eq!(decode_response(response.as_bytes()), Some(values));
+}
+
+#[test]
+fn malformed_request_names_its_problem() {
+    let cases = [
+        (r#"{"iff": []}"#, "unknown field `iff`"),
+        (r#"{"if": [{"key": "a"}]}"#, "exactly one of"),
+        (r#"{"if": [{"key": "a", "value": "1", "exists": true}]}"#, "exactly one of"),
+        (r#"{"if": [{"key": "a", "exists": true}, {"key": "a", "value": "1"}]}"#, "'a' has two conditions"),
+        (r#"{"put": [{"key": "a"}]}"#, "has no value"),
+        (r#"{"put": [{"key": "a", "value": "1", "exists": false}]}"#, "put has an extra field"),
+        (r#"{"put": [{"key": "a", "value": "1"}], "del": [{"key": "a"}]}"#, "'a' has two writes"),
+        (r#"{"get": [{"key_base64": "?"}]}"#, "bad Base64"),
+        (r#"{"del": [{}]}"#, "has no key"),
+    ];
+    for (body, problem) in cases {
+        let error = decode_request(body.as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with("KV-E401") && error.contains(problem), "{body}: {error}");
+    }
+}

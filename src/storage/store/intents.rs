@@ -1,0 +1,45 @@
+//! The entries of unfinished [transactions](crate::protocol::transaction): intents and records.
+//!
+//! A listing and the counts describe the old value of a key with an intent. Such an entry is never purged, even if that value is
+//! deleted or has expired.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::*;
+use crate::types::TransactionId;
+
+impl Store {
+    /// Returns `true` if the store has an intent or a record. O(shards).
+    pub fn has_unfinished(&self) -> bool {
+        self.has_updates() && self.table.lock_each().any(|shard| shard.unfinished > 0)
+    }
+
+    /// Returns the keys of the intents and records, with their versions. It walks only the shards that have any.
+    pub fn unfinished(&self) -> BTreeSet<(Key, Version)> {
+        let mut found = BTreeSet::new();
+        for shard in self.table.lock_each().filter(|shard| shard.unfinished > 0) {
+            let slots = shard.within(TokenRange::ALL).filter(|(key, slot)| slot.is_unfinished(key));
+            found.extend(slots.map(|(key, slot)| (key.clone(), slot.version)));
+        }
+        found
+    }
+
+    /// Returns the transactions whose intents or records are under `keys`, each with the keys of those intents.
+    ///
+    /// # Errors
+    /// An intent cannot be read from the log.
+    pub fn transactions_of<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a Key>,
+    ) -> Result<BTreeMap<TransactionId, Vec<Key>>, StorageError> {
+        let mut transactions: BTreeMap<TransactionId, Vec<Key>> = BTreeMap::new();
+        for key in keys {
+            if let Some(transaction) = key.transaction() {
+                transactions.entry(transaction).or_default();
+            } else if let Some(intent) = self.peek(key)?.as_ref().and_then(Entry::intent) {
+                transactions.entry(intent.transaction).or_default().push(key.clone());
+            }
+        }
+        Ok(transactions)
+    }
+}
