@@ -107,7 +107,7 @@ export type Text = string;
 /** A node, its number of virtual nodes, and its hue from 1 to 8. In a larger cluster no node has a hue. */
 export type Member = [name: string, vnodes: number, hue: number | null];
 
-/** A record of a write-ahead log. Only "put" and "delete" have a key and a version; the text of a put is its value. */
+/** A record of a write-ahead log. Only a write of a key has that key and a version; its text is the value. */
 export type LogRecord = [sequence: number, kind: string, text: Text, key?: Text, version?: Version];
 
 export type Event = { virtual_us: number } & (
@@ -143,7 +143,7 @@ export type Event = { virtual_us: number } & (
       type: "start";
       op: number;
       node: string;
-      what: "put" | "get" | "del";
+      what: "put" | "get" | "del" | "commit";
       key: Text;
       /** The key's hash: 16 hexadecimal digits. */
       token: string;
@@ -162,9 +162,12 @@ export type Event = { virtual_us: number } & (
       value?: Text;
       error?: string;
     }
+  /** A commit, or a request that has met an intent, begins steps that take so many round trips. */
+  | { type: "phase"; op: number; name: string; round_trips: number }
   /**
    * A message leaves, perhaps for the same node. Requests of an operation are "put", "put tombstone", "get",
-   * "get version" and "write back"; replies are "stored", "value", "version" and "refused: ..". Others have no `op`:
+   * "get version", "write back", "prepare" and "accept", the last two also of an "intent" or a "record"; replies are
+   * "stored", "value", "version" and "refused: ..". Others have no `op`:
    * "hint", "gossip", "heartbeat", "vote", "page" and so on. Only a sample of those is kept.
    */
   | { type: "send"; id: number; from: string; to: string; what: string; op?: number; key?: Text; version?: Version }

@@ -39,6 +39,28 @@ pageTest("a write is lost in a partition, and going back shows why", async (page
   await assertAccessible(page);
 });
 
+/** Steps back to the start, and returns the titles on the way, the first one first. */
+async function titles(page) {
+  const seen = [];
+  for (let last; (await position(page)) !== last; await page.keyboard.press("ArrowLeft")) {
+    last = await position(page);
+    seen.unshift(await page.locator(".caption h2").textContent());
+  }
+  return [...new Set(seen.map((title) => title.trim()))];
+}
+
+pageTest("an update and a commit show their round trips", async (page) => {
+  await openAtEnd(page, save("-c", "advance 1s; incr ann 100; begin; incr ann -10; incr bob 10; commit"));
+  await shows(page, ".caption h2", "The transaction has committed after 11 round trips");
+  await shows(page, ".node del", "(nil) → 10?");
+  const seen = await titles(page);
+  for (const title of ["Round trip 1 of 2", "Round trip 2 of 2", "“create the record”: 1", "“place intents”: 2"])
+    assert.ok(
+      seen.some((text) => text.includes(title)),
+      `${title} is not among ${seen.join(" | ")}`,
+    );
+});
+
 pageTest("a stale read is explained, and a node shows its log and beliefs", async (page) => {
   await openAtEnd(
     page,

@@ -13,6 +13,7 @@ export const MARKS: Record<Entry<"mark">["kind"], { name: string; symbol: string
 };
 
 export function operationName({ what, key, value }: Entry<"start">): string {
+  if (what === "commit") return what;
   return `${what} ${shorten(key, 24)}${value === undefined ? "" : ` = ${shorten(value, 24)}`}`;
 }
 
@@ -27,6 +28,7 @@ export function messageName(run: Run, message: Message): string {
 
 export function outcome({ start, end }: Operation): string {
   if (end?.outcome !== "ok") return end?.outcome ?? "waiting";
+  if (start.what === "commit") return "committed";
   return start.what === "get" ? `returns ${shorten(end.value ?? "nothing", 24)}` : "acknowledged";
 }
 

@@ -125,14 +125,17 @@ function chooseFeatured(run: Run): Set<Entry> {
   }
 
   let key: string | undefined;
+  let phase: string | undefined;
   const has = (event?: Entry) => event !== undefined && featured.has(event);
   const isEffect = (event: Entry) => {
     if (event.type === "send" && event.from === event.to) return false;
     if (event.type === "arrive") return has(run.messages.get(event.id)?.send);
     if (event.type === "store" && event.cause === "earlier") return false;
+    if (event.type === "phase") phase = event.name;
     if ("op" in event) {
       // A message that is sent again is no news.
-      const kind = event.type === "send" ? [event.op, event.from, event.to, event.what].join() : `end ${event.op}`;
+      const what = event.type === "send" ? [event.from, event.to, event.what] : [];
+      const kind = [event.type, event.op, phase, ...what].join();
       return has(run.operations.get(event.op!)?.start) && allow(kind, 1);
     }
     return !["mark", "focus"].includes(event.type) && "key" in event && event.key === key && allow("key", 8);

@@ -13,6 +13,7 @@ export interface Operation {
   start: Entry<"start">;
   end?: Entry<"end">;
   messages: Message[];
+  phases: Entry<"phase">[];
 }
 
 /** A version of a key as it is shown. The versions of a key take the tones in turn. */
@@ -51,7 +52,8 @@ export class Run {
 
   /** Returns the value that a message carries, or whose version it reports. */
   payload({ key, send }: Message): Value | undefined {
-    return this.value(key, send.version);
+    // A prepare has the version of its accept, but no value yet.
+    return send.what.startsWith("prepare") ? undefined : this.value(key, send.version);
   }
 
   /** Returns the changes of a key at a node, up to the event `index`. */
@@ -67,7 +69,7 @@ export class Run {
     const operation = "op" in event ? this.operations.get(event.op!) : undefined;
     switch (event.type) {
       case "start": {
-        const started = { start: event, messages: [] };
+        const started = { start: event, messages: [], phases: [] };
         this.operations.set(event.op, started);
         this.history(event.key).operations.push(started);
         break;
@@ -76,11 +78,14 @@ export class Run {
         if (operation) operation.end = event;
         if (operation && event.value !== undefined) this.addValue(operation.start.key, event.version, event.value);
         break;
+      case "phase":
+        operation?.phases.push(event);
+        break;
       case "send": {
         const message = { send: event, arrivals: [], key: event.key ?? operation?.start.key };
         this.messages.set(event.id, message);
         operation?.messages.push(message);
-        if (operation && event.what.startsWith("put"))
+        if (operation && ["put", "put tombstone"].includes(event.what))
           this.addValue(operation.start.key, event.version, operation.start.value);
         break;
       }
@@ -115,4 +120,9 @@ export function acknowledgements({ start, end, messages }: Operation, index: num
   const arrived = (arrival: Entry<"arrive">) => arrival.fate === "delivered" && arrival.index <= index;
   const replies = messages.filter(({ send, arrivals }) => kinds.includes(send.what) && arrivals.some(arrived));
   return [...new Set(replies.map(({ send }) => send.from))];
+}
+
+/** Returns the round trips of the phases that have begun up to the event `index`. */
+export function roundTrips({ phases }: Operation, index: number): number {
+  return phases.filter((phase) => phase.index <= index).reduce((sum, phase) => sum + phase.round_trips, 0);
 }

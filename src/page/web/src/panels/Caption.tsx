@@ -1,6 +1,7 @@
 // The lines above the picture: its title, the command, the latest event, and the quorum of a request.
 import { describe, operationName, outcome } from "../model/describe";
-import { acknowledgements, type Operation } from "../model/run";
+import { acknowledgements, type Operation, roundTrips } from "../model/run";
+import { counted } from "../model/text";
 import { cluster, data, index, playing, run } from "../player";
 import { focus, movement, titleMark } from "../scene";
 import { chosenKey, closedMove, draft, panel } from "../view";
@@ -86,6 +87,8 @@ function Quorum({ operation }: { operation: Operation }) {
   const { start, end } = operation;
   const acks = acknowledgements(operation, index.value);
   const ended = end && end.index <= index.value;
+  // Each step of a commit has a quorum of its own.
+  const isCommit = start.what === "commit";
   return (
     <button
       class={`quorum ${ended ? end.outcome : ""}`}
@@ -93,16 +96,19 @@ function Quorum({ operation }: { operation: Operation }) {
       onClick={() => (panel.value = { op: start.op })}
     >
       <strong>
-        {acks.length} of {start.replicas.length}, {start.needed} needed
+        {isCommit
+          ? counted(roundTrips(operation, index.value), "round trip")
+          : `${acks.length} of ${start.replicas.length}, ${start.needed} needed`}
       </strong>
       <span class="outcome">
         {start.sample && `${start.what} `}
         {ended ? outcome(operation) : "waiting"}
       </span>
       <span class="cells">
-        {start.replicas.map((_, i) => (
-          <span class={classes({ filled: i < acks.length, needed: i < start.needed })}>{acks[i]}</span>
-        ))}
+        {!isCommit &&
+          start.replicas.map((_, i) => (
+            <span class={classes({ filled: i < acks.length, needed: i < start.needed })}>{acks[i]}</span>
+          ))}
       </span>
     </button>
   );

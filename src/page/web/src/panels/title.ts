@@ -1,6 +1,6 @@
 // The title of the picture: one sentence that is true at the moment that it shows.
 import { type Cluster, isDown } from "../model/cluster";
-import { acknowledgements, type Operation } from "../model/run";
+import { acknowledgements, type Operation, roundTrips } from "../model/run";
 import { copies, counted, listed, number, shorten } from "../model/text";
 import { cluster, index, run } from "../player";
 import { focus, isQuorumDraft, movement, operation, titleMark } from "../scene";
@@ -56,10 +56,17 @@ function ofTrouble({ ring, nodes, network }: Cluster): string | undefined {
 
 function ofRequest(request: Operation): string {
   const { start, end } = request;
+  if (!end || end.index > index.value) return ofWaiting(request);
+  if (start.what === "commit") {
+    if (end.outcome === "ok")
+      return `The transaction has committed after ${counted(roundTrips(request, end.index), "round trip")}`;
+    return end.outcome === "failed"
+      ? "The transaction is aborted, and has written nothing"
+      : "The transaction may have committed";
+  }
   const what = { get: "read", put: "write", del: "delete" }[start.what];
-  const all = counted(start.replicas.length, "replica");
-  if (!end || end.index > index.value)
-    return `${start.node} waits for ${start.needed} of the ${all} of ${shorten(start.key, 24)}`;
+  if (["KV-E137", "KV-E139"].includes(end.error!))
+    return `The ${what} is refused, because of the value that the key has`;
   if (end.outcome !== "ok") {
     const result = start.what === "get" ? "has no result" : "is not acknowledged";
     return `The ${what} ${result}: it has ${acknowledgements(request, index.value).length} of the ${counted(start.needed, "answer")} needed`;
@@ -72,6 +79,17 @@ function ofRequest(request: Operation): string {
   if (lacking.length)
     return `The ${what} is acknowledged; ${listed(lacking)} ${lacking.length === 1 ? "does" : "do"} not have it`;
   return `The ${what} is acknowledged, and every replica has it`;
+}
+
+function ofWaiting({ start, messages, phases }: Operation): string {
+  const sent = messages.findLast(({ send }) => send.index <= index.value && /^(prepare|accept)/.test(send.what))?.send;
+  const phase = phases.findLast((phase) => phase.index <= index.value);
+  if (phase) return `Phase “${phase.name}”: ${counted(phase.round_trips, "round trip")}`;
+  if (start.what === "commit") return `${start.node} coordinates the transaction`;
+  const key = shorten(start.key, 24);
+  if (sent?.what === "prepare") return `Round trip 1 of 2: a majority must prepare ${key}, and return its value`;
+  if (sent?.what === "accept") return `Round trip 2 of 2: a majority must accept the result for ${key}`;
+  return `${start.node} waits for ${start.needed} of the ${counted(start.replicas.length, "replica")} of ${key}`;
 }
 
 function ofQuorums(): string {

@@ -144,7 +144,7 @@ function Client({ operation, layout }: { operation: Operation; layout: Layout })
     );
   };
   const room = Math.floor((client - card) / 8.5);
-  const request = `${start.what} ${start.value ?? start.key}`;
+  const request = start.what === "commit" ? start.what : `${start.what} ${start.value ?? start.key}`;
   return (
     <g class="client">
       <g class="request">{arrow(start, client, card, -1, shorten(request, room))}</g>
