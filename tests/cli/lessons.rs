@@ -9,7 +9,7 @@ use kvsim::internals::demo::{self, ChapterStep};
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
-pub(crate) const SOLUTIONS: [(&str, &str); 13] = [
+pub(crate) const SOLUTIONS: [(&str, &str); 15] = [
     ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
@@ -32,6 +32,8 @@ pub(crate) const SOLUTIONS: [(&str, &str); 13] = [
         "addnode big --weight 64",
     ),
     ("advance 1s; restart node2", "get apple; repair"),
+    ("incr visits", "get visits"),
+    ("begin; mput ann 50 bob 140; commit", "begin; mput ann 50 bob 140; abort"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\

@@ -34,9 +34,10 @@ enum Measure {
 /// The name of a counter in a goal, the things that it counts, and its value.
 type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
-const COUNTERS: [NamedCounter; 9] = [
+const COUNTERS: [NamedCounter; 10] = [
     ("reads", "successful reads", |cluster| succeeded(cluster, &["get"])),
     ("writes", "acknowledged writes", |cluster| succeeded(cluster, &["put", "del"])),
+    ("commits", "committed transactions", |cluster| succeeded(cluster, &["commit"])),
     ("failed", "failed requests", |cluster| cluster.activity().failed),
     ("stale_reads", "stale reads", |cluster| cluster.activity().stale),
     ("lost_writes", "lost writes", |cluster| cluster.activity().lost),

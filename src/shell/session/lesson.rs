@@ -8,9 +8,10 @@ use std::mem;
 use std::rc::Rc;
 
 use super::{Flow, LineContext, LineOrigin, Session, Subject};
-use crate::api::Error;
 use crate::api::recording::{QuizQuestion, RecordedEvent};
+use crate::api::{Error, KeyChange};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::command::grammar::TransactionCommand;
 use crate::command::wrap::fold;
 use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
 use crate::shell::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter};
@@ -367,7 +368,9 @@ impl Session {
         let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
         // `explain` really runs the request, so it counts as that command.
         let name = match command {
-            Command::ExplainPut { .. } => "put",
+            Command::ExplainChange { change: KeyChange::Increment(_), .. } => "incr",
+            Command::ExplainPut { .. } | Command::ExplainChange { .. } => "put",
+            Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
             Command::ExplainGet { .. } => "get",
             _ => spec.name,
         };
