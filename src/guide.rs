@@ -23,6 +23,7 @@ pages! {
     ring: "consistent hashing, virtual nodes, joining and leaving",
     replication: "quorums, stale reads, hints, repair, conflicts, deletes",
     updates: "conditional writes and counters that lose no update",
+    transactions: "reads and writes of several keys, all or nothing",
     membership: "gossip, failure detection, the leader, events",
     demo: "the tour, and how to write your own chapters",
     lessons: "lessons with exercises; writing and grading your own",
