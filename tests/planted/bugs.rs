@@ -122,6 +122,20 @@ bugs! {
     L59 "KV-14" "a superseded put is a vote once the ballot is collected"
     L60 "KV-14" "a prepare is answered before its ballot is synced"
     L61 "KV-14" "a superseded accept is a vote once the ballot is collected"
+    L62 "KV-14" "a copy omits the ballot"
+    L63 "KV-14" "a put erases the ballot"
+    L64 "KV-14" "a recovering replica answers a prepare"
+    L70 "KV-15" "validation precedes the intents"
+    L71 "KV-15" "validation passes a pending intent"
+    L72 "KV-15" "validation does not look for its own intents"
+    L73 "KV-15" "a get passes a pending intent"
+    L74 "KV-15" "a read-only transaction reads once"
+    L75 "KV-15" "the record is written after the intents"
+    L76 "KV-15" "the record is deleted before the intents"
+    L77 "KV-15" "the commit is unconditional"
+    L78 "KV-15" "the abort is unconditional"
+    L79 "KV-15" "a key is not read again after a missing record"
+    L80 "KV-15" "resolving ignores whose intent it is"
 }
 
 /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

@@ -146,8 +146,14 @@ fn search(bug: Bug) -> Search {
             runs(Profile::Updates, 300, 400)
         }
         Bug::L58 | Bug::L59 => Search::Test("node::tests::updates::floor_takes_over_from_a_ballot"),
-        Bug::L60 => Search::Test("node::tests::updates::ballot_survives_a_power_loss"),
+        Bug::L60 | Bug::L64 => Search::Test("node::tests::updates::ballot_survives_a_power_loss"),
         Bug::L61 => Search::Test("node::tests::updates::late_accept_gets_no_vote_below_floor"),
+        Bug::L62 => Search::Test("node::tests::updates::joining_node_copies_the_ballot"),
+        Bug::L63 => Search::Test("node::tests::updates::ballot_outlives_a_put"),
+        Bug::L73 => runs(Profile::Transactions, 300, 100),
+        Bug::L70 | Bug::L71 | Bug::L72 | Bug::L74 | Bug::L75 | Bug::L76 | Bug::L77 | Bug::L78 | Bug::L79 | Bug::L80 => {
+            Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable")
+        }
         Bug::L23 => runs(Profile::Membership, 300, 200),
     }
 }
