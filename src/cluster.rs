@@ -388,6 +388,7 @@ impl Cluster {
 }
 
 /// Appends `item`. A queue that had `max` items already gives up its oldest one, which is returned.
+#[inline]
 fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, max: usize) -> Option<T> {
     let oldest = if queue.len() >= max { queue.pop_front() } else { None };
     queue.push_back(item);

@@ -133,6 +133,7 @@ pub fn seed(uid: u64, first_sequence: u64) -> u64 {
 }
 
 /// Returns the size of a record with this body, in bytes. O(1).
+#[inline]
 pub fn encoded_len(body: &RecordBody) -> usize {
     let body_bytes = match body {
         RecordBody::Version { key, entry } => {

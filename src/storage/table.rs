@@ -289,10 +289,8 @@ impl Shard {
 
     /// Inserts or replaces the slot of `key`.
     pub fn insert(&mut self, key: &Key, slot: Slot) {
-        self.count(key, slot, u64::wrapping_add);
-        if let Some(old) = self.slots.insert(key, slot) {
-            self.count(key, old, u64::wrapping_sub);
-        }
+        let old = self.slots.insert(key, slot);
+        self.count_replacement(key, old, slot);
     }
 
     pub fn set_cached(&mut self, key: &Key, index: CacheIndex) {

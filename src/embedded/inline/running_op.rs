@@ -37,6 +37,15 @@ impl InlineOpState {
         let coordinator = need.replicas.as_slice().first().copied().unwrap_or(NodeId(0));
         InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
     }
+
+    /// Delivers the reply to a request, or notes that it is held back.
+    #[inline]
+    fn on_sent(&mut self, operation: &mut Operation, to: NodeId, reply: Option<Reply>) {
+        match reply {
+            Some(reply) => operation.on_reply(to, Ok(reply)),
+            None => self.held_replies += 1,
+        }
+    }
 }
 
 impl RunningOp {
@@ -108,12 +117,15 @@ impl InlineDriver {
         let RunningOp { operation, state } = op;
         while !state.is_over {
             // Replicas need no clock for a put or a get.
-            let mut send = |to, request: &Request| (to, round.send(index, to, Time(0), request));
-            let mut sent = None;
+            let mut send = |to, request: &Request| round.send(index, to, Time(0), request);
             match operation.poll() {
-                Step::Send { to, request } => sent = Some(send(to, request)),
+                Step::Send { to, request } => {
+                    let reply = send(to, request);
+                    state.on_sent(operation, to, reply);
+                }
                 Step::SendTopology { to } => {
-                    sent = Some(send(to, &Request::Fence { topology: self.topology.load_full() }))
+                    let reply = send(to, &Request::Fence { topology: self.topology.load_full() });
+                    state.on_sent(operation, to, reply);
                 }
                 Step::Replan(topology) => {
                     self.adopt(topology);
@@ -137,12 +149,6 @@ impl InlineDriver {
                 // Replicas answer at once, so with nothing held back the operation waits only for time to pass.
                 Step::Wait => operation.on_time(operation.wake_at()),
                 Step::Drained => state.is_over = true,
-            }
-
-            match sent {
-                Some((from, Some(reply))) => operation.on_reply(from, Ok(reply)),
-                Some((_, None)) => state.held_replies += 1,
-                None => {}
             }
         }
     }

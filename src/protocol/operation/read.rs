@@ -80,7 +80,14 @@ impl QuorumRead {
     /// Asks as many more replicas as each set needs, in preference order, those believed dead last. Only one of them is
     /// asked for the value.
     pub fn ask_quorum(&mut self) {
+        // A get calls this before each of its messages. The call after the last one is enough.
+        if self.progress.iter().any(|replica| replica.state == Due) {
+            return;
+        }
+
         let ProgressTracker { plan, absent, .. } = self.progress;
+        let mut wants_value =
+            !self.has_value_reply && !self.progress.iter().any(|replica| replica.is_asked_for_value());
         for set in std::iter::once(&plan.current).chain(&plan.next) {
             // An outdated replica is asked again under the next plan, so it needs no substitute.
             let members = self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
@@ -95,12 +102,11 @@ impl QuorumRead {
                 if missing == 0 {
                     break;
                 }
-                let wants_value =
-                    !self.has_value_reply && !self.progress.iter().any(|replica| replica.is_asked_for_value());
                 if let Some(replica) = self.progress.get_mut(*node)
                     && replica.state == Idle
                 {
                     replica.ask(wants_value);
+                    wants_value = false;
                     missing -= 1;
                 }
             }

@@ -134,6 +134,24 @@ impl Shard {
         self.tombstones - droppable_tombstones
     }
 
+    /// Adds the entry `new` to all totals, and subtracts the `old` one.
+    #[inline]
+    pub(super) fn count_replacement(&mut self, key: &Key, old: Option<Slot>, new: Slot) {
+        let is_plain_value = |slot: &Slot| !slot.tombstone && !slot.has_lineage && slot.expires.is_none();
+        // Most writes replace one plain value by another, which leaves all numbers of entries as they are.
+        if let Some(old) = old.filter(|old| is_plain_value(old) && is_plain_value(&new)) {
+            self.sum = self.sum.wrapping_add(digest_of(key, new.version)).wrapping_sub(digest_of(key, old.version));
+            self.usage.count(new.at, false, u64::wrapping_add);
+            self.usage.count(old.at, false, u64::wrapping_sub);
+            return;
+        }
+
+        self.count(key, new, u64::wrapping_add);
+        if let Some(old) = old {
+            self.count(key, old, u64::wrapping_sub);
+        }
+    }
+
     /// Adds an entry to all totals, or subtracts it: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
     pub(super) fn count(&mut self, key: &Key, slot: Slot, apply: impl Fn(u64, u64) -> u64) {
         let is_droppable = self.is_droppable(key, &slot);

@@ -134,6 +134,7 @@ impl Slots {
         self.buckets.get(position)?.0.as_ref()
     }
 
+    #[inline]
     fn unpack<'a>(&self, (key, packed): &'a Bucket) -> (&'a Key, Slot) {
         (key, packed.unpack(|| self.expiries.get(key).copied()))
     }
@@ -150,6 +151,7 @@ impl Slots {
     }
 
     /// Returns the position of `key`, or of the empty bucket that it would be put in.
+    #[inline]
     fn position(&self, key: &Key) -> usize {
         let mut position = self.wrap(key.token().0 as usize);
         while self.bucket(position).is_some_and(|(other, _)| other != key) {
