@@ -48,6 +48,8 @@ pub(super) struct HotKeys {
     /// Counts the starts and ends of requests. A request for registers writes the number of its start.
     clock: AtomicU64,
     history: Mutex<Vec<ObservedTransaction>>,
+    /// The error of each request for registers that has failed, by its number.
+    errors: Mutex<BTreeMap<u64, String>>,
     transfers: AtomicU64,
     /// The sum that each read of all accounts has found.
     sums: Mutex<Vec<i64>>,
@@ -58,7 +60,7 @@ pub(super) struct HotKeys {
 enum Ending {
     /// The body of the response; `None` for a missing key.
     Done(Option<String>),
-    Failed,
+    Failed(String),
     Indeterminate,
 }
 
@@ -108,7 +110,10 @@ impl HotKeys {
         let writes: BTreeMap<u64, u64> = writes.iter().map(|key| (*key, start)).collect();
         let mut observed = ObservedTransaction { writes, start, ..ObservedTransaction::default() };
         match &ending {
-            Ending::Failed => return false,
+            Ending::Failed(error) => {
+                self.errors.lock().unwrap().insert(start, error.clone());
+                return false;
+            }
             Ending::Indeterminate => {}
             Ending::Done(body) => {
                 let found = match (reads.len(), observed.writes.len()) {
@@ -129,7 +134,7 @@ impl HotKeys {
         match session.ask("PUT", "/kv/counter?increment=1&", "") {
             Ending::Done(_) => self.increments.fetch_add(1, SeqCst),
             Ending::Indeterminate => self.indeterminate_increments.fetch_add(1, SeqCst),
-            Ending::Failed => return false,
+            Ending::Failed(_) => return false,
         };
         true
     }
@@ -175,7 +180,10 @@ impl HotKeys {
         assert_eq!(sums.iter().find(|sum| **sum != 0), None, "a wrong sum");
         assert!((least..=least + unknown).contains(&counter), "{counter} after {least} and {unknown} indeterminate");
         if let Some(anomaly) = find_isolation_anomaly(&history) {
-            panic!("{anomaly}: {:#?}", Vec::from_iter(anomaly.transactions().into_iter().map(|index| &history[index])));
+            let involved = Vec::from_iter(anomaly.transactions().into_iter().map(|index| &history[index]));
+            let mut errors = self.errors.lock().unwrap();
+            errors.retain(|number, _| involved.iter().any(|it| it.reads.values().any(|read| *read == Some(*number))));
+            panic!("{anomaly}: {involved:#?}\nfailed requests whose values they have read: {errors:#?}");
         }
     }
 }
@@ -191,7 +199,7 @@ impl Session<'_> {
         match self.client.ask(self.node, method, &format!("{path}timeout=1s"), body.as_bytes()) {
             Some((200, body)) => Ending::Done(Some(body)),
             Some((404, _)) => Ending::Done(None),
-            Some((_, error)) if !error.contains("KV-E202") => Ending::Failed,
+            Some((_, error)) if !error.contains(r#""indeterminate":true"#) => Ending::Failed(error),
             _ => Ending::Indeterminate,
         }
     }
