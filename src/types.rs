@@ -251,7 +251,10 @@ impl Entry {
     /// Returns what a clear up to `cleared_before` leaves of an entry that an update has stored again above it, or `None`
     /// if the clear does not concern it.
     pub fn after_clear(&self, cleared_before: Version) -> Option<Entry> {
-        let lineage = self.lineage.as_ref().filter(|_| self.id() <= cleared_before)?;
+        let lineage = self.lineage.as_ref()?;
+        if self.id() > cleared_before {
+            return None;
+        }
         let intent = lineage.intent().filter(|intent| intent.transaction.version > cleared_before);
         Some(Entry { lineage: Some(lineage.with_intent(intent.cloned())), ..self.without_value() })
     }

@@ -132,7 +132,7 @@ impl TransactionDraft {
 
     /// Returns the version of the value that it has read, unless it has written the key since.
     pub fn version(&self, key: &Key) -> Option<Version> {
-        self.seen.get(key).filter(|_| !self.transaction.writes.contains_key(key)).map(|entry| entry.version)
+        if self.transaction.writes.contains_key(key) { None } else { self.seen.get(key).map(|entry| entry.version) }
     }
 
     /// Notes what a read has found, and when that value `expires`. The commit fails if the key has changed by then.

@@ -167,7 +167,7 @@ fn dead_coordinator_blocks_no_request() {
 }
 
 #[test]
-fn large_entry_is_not_asked_for_again_and_again() {
+fn large_entry_slows_the_retries() {
     let prepares = |bytes: usize| {
         let mut net = Net::of(3, 1);
         assert!(net.put(1, "apple", &"1".repeat(bytes), Level::All));

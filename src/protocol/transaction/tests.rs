@@ -98,8 +98,15 @@ struct Client {
 
 impl Client {
     fn new(transaction: Transaction, procedure: Procedure<Conclusion>, priority: u64) -> Client {
-        let (due, results) = (Vec::new(), BTreeMap::new());
-        Client { transaction, procedure: Some(procedure), due, results, priority, start: None, end: None }
+        Client {
+            transaction,
+            procedure: Some(procedure),
+            due: Vec::new(),
+            results: BTreeMap::new(),
+            priority,
+            start: None,
+            end: None,
+        }
     }
 
     /// Runs one step, or resumes the procedure. One step in `failure_odds` fails.
@@ -203,7 +210,8 @@ fn draw_transaction(rng: &mut Rng, number: u64) -> Transaction {
 fn run_schedule(seed: u64) -> Vec<Client> {
     let (mut rng, mut keys) = (Rng::from_seed(seed), Keys::default());
     let patience = Time([0, 10_000][rng.below(2) as usize]);
-    let (failure_odds, switch_odds) = ([20, u64::MAX][rng.below(2) as usize], 3 + rng.below(12));
+    let failure_odds = [20, u64::MAX][rng.below(2) as usize];
+    let switch_odds = 3 + rng.below(12);
     let mut clients = Vec::from_iter((0..3 + rng.below(2)).map(|number| {
         let transaction = draw_transaction(&mut rng, number);
         Client::new(transaction.clone(), Procedure::commit(Arc::new(transaction), patience), rng.below(PRIORITIES))

@@ -109,8 +109,11 @@ async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body
     };
     let request = KeyRequest { key, action, options: query.options };
     let written = app.service.request(request, query.timeout).await?.into_written();
-    let sum = written.value.as_deref().filter(|_| query.increment.is_some());
-    Ok(acknowledged(sum.map_or_else(|| json!({}), |sum| json::bytes("value", sum)), &written))
+    let fields = match (query.increment, &written.value) {
+        (Some(_), Some(sum)) => json::bytes("value", sum),
+        _ => json!({}),
+    };
+    Ok(acknowledged(fields, &written))
 }
 
 async fn transaction<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
