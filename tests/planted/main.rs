@@ -150,7 +150,7 @@ fn search(bug: Bug) -> Search {
         Bug::L61 => Search::Test("node::tests::updates::late_accept_gets_no_vote_below_floor"),
         Bug::L62 => Search::Test("node::tests::updates::joining_node_copies_the_ballot"),
         Bug::L63 => Search::Test("node::tests::updates::ballot_outlives_a_put"),
-        Bug::L73 => runs(Profile::Transactions, 1_000, 400),
+        Bug::L73 => Search::Test("node::tests::updates::get_aborts_a_pending_transaction"),
         Bug::L70 | Bug::L71 | Bug::L72 | Bug::L74 | Bug::L75 | Bug::L76 | Bug::L77 | Bug::L78 | Bug::L79 | Bug::L80 => {
             Search::Test("protocol::transaction::tests::random_schedules_are_strictly_serializable")
         }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protocol::message::Origin;
-use crate::types::{KeyChange, Lineage, RangeFloor};
+use crate::types::{Intent, KeyChange, Lineage, RangeFloor, TransactionId};
 
 fn apple() -> Key {
     Key::new("apple").unwrap()
@@ -164,6 +164,22 @@ fn dead_coordinator_blocks_no_request() {
     let increment = net.begin_increment(3);
     assert!(matches!(net.await_answer(increment), Ok(Outcome::Stored { .. })));
     assert_eq!(net.value(3, "apple").as_deref(), Some("6"));
+}
+
+/// The transaction may have validated already. If it could still commit, the old value would be a stale read.
+#[test]
+fn get_aborts_a_pending_transaction() {
+    let mut net = Net::of(1, 1);
+    let transaction = TransactionId::new(at(20), apple().token());
+    let record = Key::record(transaction);
+    let pending = entry("\0", 20);
+    net.ask(1, |epoch| Request::Put { epoch, key: record.clone(), entry: pending, origin: Origin::Client }).unwrap();
+    let intent = Intent { transaction, value: entry("new", 30).value, expires: None };
+    let lineage = Some(Lineage::of(at(10)).with_intent(Some(intent)));
+    net.store(1, Entry { lineage, ..entry("old", 30) }, Origin::Accept).unwrap();
+
+    assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("old"));
+    assert_eq!(net.node(1).replica().store().peek(&record).unwrap().unwrap().value, None);
 }
 
 #[test]
