@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::embedded::KeyValueStore;
+use crate::embedded::{self, KeyValueStore};
 use crate::ring::topology::{Stage, TopologyRecord};
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
 use crate::types::rng::Rng;
@@ -298,14 +298,14 @@ fn store_for_transaction() -> (KeyValueStore, Arc<FaultyDisk>, MemoryDisk) {
     (store, faulty, memory)
 }
 
-fn rename_all(store: &KeyValueStore) -> Result<(), crate::Error> {
+fn rename_all(store: &KeyValueStore) -> Result<(), embedded::Error> {
     store.transaction(|txn| {
         (0..4).try_for_each(|key| txn.remove(format!("old{key}")).and(txn.set(format!("new{key}"), "x")))
     })
 }
 
 /// Checks that all keys are renamed or none, and that this fits the transaction's `result`.
-fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), crate::Error>, when: &str) {
+fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), embedded::Error>, when: &str) {
     let count = |prefix: &str| (0..4).filter(|key| store.exists(format!("{prefix}{key}")).unwrap()).count();
     let fits = match ((count("old"), count("new")), result) {
         ((0, 4), Ok(())) | ((4, 0), Err(_)) => true,
