@@ -55,7 +55,8 @@ pub struct Record {
 pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
-    /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all.
+    /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all,
+    /// except for the ballots in a range of one token.
     Discard { ranges: Vec<TokenRange>, upto: Version },
     /// In `range`, the node now refuses entries at or below `version` for keys that it does not have.
     Floor { range: TokenRange, version: Version },

@@ -314,6 +314,8 @@ impl Shard {
     ///
     /// `Version::MAX` means that the node loses the range, so its floors and promises go too. Any other version clears
     /// the range, and stays as a floor for good.
+    ///
+    /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the key's ballot stays.
     pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
         let mut discarded = self.collect(range, |slot| slot.version <= upto);
         discarded.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
@@ -325,6 +327,10 @@ impl Shard {
         if upto == Version::MAX {
             self.floors.forget(range);
             self.promised.forget(range);
+            // A ballot is counted anew, because the floor may have made it droppable.
+            for (key, slot) in discarded.extract_if(.., |(key, _)| key.is_ballot() && range.first == range.last) {
+                self.insert(&key, slot);
+            }
         } else {
             self.cleared.raise(range, upto);
         }

@@ -120,7 +120,8 @@ impl Store {
         Ok(control.position)
     }
 
-    /// Drops the entries, floors and promises of `ranges`.
+    /// Drops the entries, floors and promises of `ranges`. A range of one token keeps its ballot, on which a prepare may
+    /// rely.
     pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<LogPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
@@ -254,7 +255,6 @@ impl Store {
     pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<LogPosition> {
         for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
-            let mut ballots = Vec::new();
             for (shard, part) in self.table.lock_parts(range) {
                 for (key, slot) in shard.within(part) {
                     // Entries at or below this store's own promise stay. Otherwise a repeated call would drop the
@@ -262,7 +262,6 @@ impl Store {
                     // An old ballot does no harm.
                     if slot.version <= floor && shard.bound(key.token()) < slot.version && !key.is_ballot() {
                         refused.push(TokenRange::single(key.token()));
-                        ballots.extend(shard.current(&key.ballot()).map(|ballot| (key.ballot(), ballot.entry(None))));
                     }
                 }
             }
@@ -271,11 +270,6 @@ impl Store {
             refused.sort_unstable();
             refused.dedup();
             self.discard(epoch, &refused)?;
-            // The discard of a token has taken its ballot too, on which a prepare may rely.
-            ballots.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-            for (key, ballot) in ballots.iter().filter(|(_, ballot)| ballot.version > floor) {
-                self.absorb(epoch, key, ballot)?;
-            }
             self.promise(epoch, &[range], promised)?;
         }
         Ok(self.control().position)

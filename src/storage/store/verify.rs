@@ -91,7 +91,11 @@ impl NaiveReplay {
             }
             RecordBody::Discard { ranges, upto } => {
                 let is_inside = |key: &Key| ranges.iter().any(|range| range.contains(key.token()));
-                let discarded = self.entries.extract_if(.., |key, slot| slot.version <= upto && is_inside(key));
+                let stays = |key: &Key| {
+                    upto == Version::MAX && key.is_ballot() && ranges.contains(&TokenRange::single(key.token()))
+                };
+                let discarded =
+                    self.entries.extract_if(.., |key, slot| slot.version <= upto && is_inside(key) && !stays(key));
                 for (_, slot) in discarded {
                     add_bytes(&mut self.hidden, slot.at);
                 }

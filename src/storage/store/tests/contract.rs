@@ -237,6 +237,24 @@ fn inherit_drops_entries_below_donor_floor() {
     assert_sound(&heir);
 }
 
+/// A crash may end the log after the discard, so no later record must be needed to bring the ballot back.
+#[test]
+fn discard_of_one_token_keeps_its_ballot() {
+    let disk = MemoryDisk::new();
+    let (store, _) = open(&disk, 4_096);
+    put(&store, 1, &entry(10));
+    store.prepare(Epoch(0), &key(1), version(30)).unwrap();
+    store.raise_floor(Epoch(0), &[TokenRange::ALL], version(40)).unwrap();
+    store.discard(Epoch(0), &[TokenRange::single(key(1).token())]).unwrap();
+    store.sync().unwrap();
+    assert_sound(&store);
+
+    let (store, _) = open(&disk.after_power_loss(), 4_096);
+    assert_eq!((get(&store, 1), store.key_ballot(&key(1))), (None, version(30)));
+    store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
+    assert!(!store.holds_any(&[TokenRange::ALL]), "it goes with its range");
+}
+
 /// It returns the position of the previous discard, so the caller still waits for that one.
 #[test]
 fn empty_discard_logs_nothing() {
