@@ -7,7 +7,7 @@ mod map;
 mod output;
 
 use kvsim::KeyValueStore;
-use kvsim::api::{Backend, ErrorCode};
+use kvsim::api::{Backend, ErrorCode, KeyAction, KeyRequest, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::command::render::TextStyle;
 use kvsim::internals::command::render::text::render;
@@ -29,6 +29,7 @@ fn simulated_cluster_conforms() {
     assert_offers(&mut cluster, &["administration", "inspection", "node views", "faults", "simulator", "changes"]);
     assert_changes_keys(&mut cluster);
     assert_runs_transactions(&mut cluster);
+    assert_increment_keeps_ttl(&mut cluster);
 }
 
 #[test]
@@ -59,6 +60,7 @@ fn live_nodes_conform() {
     assert_offers(&mut client, &["administration", "inspection", "node views", "changes"]);
     assert_changes_keys(&mut client);
     assert_runs_transactions(&mut client);
+    assert_increment_keeps_ttl(&mut client);
 }
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and times.
@@ -150,6 +152,18 @@ fn assert_runs_transactions(backend: &mut impl Backend) {
         let answer = run(backend, line).unwrap_or_else(|error| error.to_string());
         assert!(answer.contains(expected) && answer.contains("KV-E") == expected.contains("KV-E"), "{line}: {answer}");
     }
+}
+
+/// Increments a key with a TTL by itself, and then in a transaction.
+fn assert_increment_keeps_ttl(backend: &mut impl Backend) {
+    let get = || KeyRequest::new(b"visits", KeyAction::Get, &RequestOptions::default()).unwrap();
+    run(backend, "put visits 1 --ttl 3600s").unwrap();
+    let before = backend.call(get()).unwrap().into_read();
+    for line in ["incr visits", "begin", "incr visits", "put other 1", "commit"] {
+        run(backend, line).unwrap();
+    }
+    let after = backend.call(get()).unwrap().into_read();
+    assert_eq!((&*after.value.unwrap(), after.expires), (&b"3"[..], Some(before.expires.unwrap())));
 }
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.

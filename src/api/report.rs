@@ -109,7 +109,7 @@ pub struct ReadReport {
     pub needed: usize,
     /// The version read, tombstones included.
     pub version: Option<Version>,
-    /// The expiry time of that version. A client of live nodes does not know it.
+    /// The expiry time of that version. It is by the clock of the nodes.
     pub expires: Option<Time>,
     /// The replicas that read repair updated before the answer.
     pub repaired: Vec<String>,

@@ -103,11 +103,12 @@ impl LiveClient {
         let request = NodeRequest::for_key("GET", key, Vec::new(), level, self.config.timeout, None);
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
+        let expires = response.header("kvsim-expires-us").parse().ok().map(Time);
 
         let (replicas, acks, needed) = self.quorum_info(key, &node, &response);
         let took = self.http.now().since(started);
         let key = key.bytes().to_vec();
-        Ok(ReadReport { key, version, value, replicas, acks, needed, took, ..ReadReport::default() })
+        Ok(ReadReport { key, version, value, expires, replicas, acks, needed, took, ..ReadReport::default() })
     }
 
     /// Puts a value, or deletes the key if there is none.

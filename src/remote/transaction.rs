@@ -49,6 +49,8 @@ struct Item {
     exists: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_us: Option<u64>,
 }
 
 impl Item {
@@ -77,13 +79,22 @@ impl Item {
         })
     }
 
+    fn take_expiry(&mut self) -> Result<Expiry, Error> {
+        Ok(match (self.ttl_us.take(), self.expires_us.take()) {
+            (None, None) => Expiry::Never,
+            (Some(ttl), None) => Expiry::After(Time(ttl)),
+            (None, Some(time)) => Expiry::At(Time(time)),
+            (Some(_), Some(_)) => return Err(invalid("a put has both ttl_us and expires_us")),
+        })
+    }
+
     /// Fails if a field was not taken. Ignoring it could drop a condition.
     fn finish(self, list: &str) -> Result<(), Error> {
         if self == Item::default() { Ok(()) } else { Err(invalid(&format!("an element of {list} has an extra field"))) }
     }
 }
 
-/// Returns the body of the request. A value that expires at a fixed time gets no TTL: a client never has one.
+/// Returns the body of the request.
 pub fn encode_request(transaction: &Transaction) -> Vec<u8> {
     let mut body = RequestBody::default();
     for (key, condition) in &transaction.conditions {
@@ -96,9 +107,13 @@ pub fn encode_request(transaction: &Transaction) -> Vec<u8> {
     }
     body.get = transaction.reads.iter().map(|key| Item::new(key, None)).collect();
     for (key, KeyWrite { value, expiry }) in &transaction.writes {
-        let ttl_us = if let Expiry::After(ttl) = expiry { Some(ttl.0) } else { None };
+        let (ttl_us, expires_us) = match *expiry {
+            Expiry::Never => (None, None),
+            Expiry::After(ttl) => (Some(ttl.0), None),
+            Expiry::At(time) => (None, Some(time.0)),
+        };
         let list = if value.is_some() { &mut body.put } else { &mut body.del };
-        list.push(Item { ttl_us, ..Item::new(key, value.as_ref()) });
+        list.push(Item { ttl_us, expires_us, ..Item::new(key, value.as_ref()) });
     }
     // Serializing strings and numbers to memory cannot fail.
     serde_json::to_vec(&body).unwrap_or_default()
@@ -130,7 +145,7 @@ pub fn decode_request(body: &[u8]) -> Result<Transaction, Error> {
         let mut write = KeyWrite::DELETE;
         if list == "put" {
             let value = item.take_value()?.ok_or_else(|| invalid("an element of put has no value"))?;
-            write = KeyWrite::put(value, item.ttl_us.take().map(Time));
+            write = KeyWrite { value: Some(value), expiry: item.take_expiry()? };
         }
         if transaction.writes.insert(key.clone(), write).is_some() {
             return Err(twice("writes", &key));

@@ -90,8 +90,9 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
+    let expires = read.expires.map(|time| [(EXPIRES, time.0)]);
     // Bytes are sent as application/octet-stream.
-    Ok((quorum, [(ETAG, etag)], Bytes::from_owner(value)).into_response())
+    Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }
 
 async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
@@ -297,5 +298,7 @@ const REPLICAS: HeaderName = HeaderName::from_static("kvsim-replicas");
 const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
 /// The number of answers needed.
 const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
+/// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
+const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
 /// The number of keys in a page if the request gives no `limit`.
 const DEFAULT_LIMIT: usize = 1_000;
