@@ -80,7 +80,7 @@ pub enum Error {
     },
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
     CommitUnknown { missing: Vec<(String, Cow<'static, str>)> },
-    /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
+    /// E120: the disks of all running nodes are full, or of too many replicas for an update. Nothing was written.
     DiskFull { nodes: Vec<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
     /// may still take effect**: another replica may have it, or a refusing disk a part of it.

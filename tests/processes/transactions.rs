@@ -14,7 +14,7 @@ use kvsim::internals::types::rng::Rng;
 use serde_json::{Value as Json, json};
 
 use super::load::Over;
-use super::world::{self, Client, Node, World};
+use super::world::{self, Client, Node, SmallDisk, World};
 
 /// Each node is killed in turn, while it coordinates transactions.
 #[test]
@@ -40,6 +40,46 @@ fn transactions_survive_killed_coordinators() {
         }
     });
     keys.judge(nodes[0]);
+}
+
+/// Two of three disks are full. Each error names the disks, and says truly whether its write may have taken effect.
+#[test]
+fn full_disks_are_blamed_for_failed_writes() {
+    let mut world = World::new();
+    world.room = SmallDisk::mount(1).map(|_| 8);
+    if world.room.is_none() {
+        return println!("skipped: small disks cannot be mounted here");
+    }
+    let nodes = world.cluster(3);
+    let client = Client::new();
+    assert_eq!(client.put(nodes[0], "counter", "1"), 200);
+    nodes[1..].iter().for_each(|node| world.disks[&node.first].fill());
+    let is_indeterminate = |method, path, body: &str| {
+        let (status, error) = client.ask(nodes[0], method, path, body.as_bytes()).unwrap();
+        assert!(status == 507 && error.contains("free some space"), "{method} {path}: {status} {error}");
+        error.contains(r#""indeterminate":true"#)
+    };
+
+    // A small record may still fit into the last block.
+    let large = "x".repeat(50_000);
+    assert!(is_indeterminate("PUT", "/kv/large?timeout=60s", &large));
+    assert!(!is_indeterminate("POST", "/kv/counter?increment=1&timeout=60s", ""));
+    let transaction = json!({ "put": [{ "key": "a", "value": "1" }, { "key": "b", "value": "1" }] });
+    assert!(!is_indeterminate("POST", "/txn?timeout=60s", &transaction.to_string()));
+    // The first node has the ballot of the increment, and no majority can write a higher one.
+    assert!(!is_indeterminate("GET", "/kv/counter?consistency=all&timeout=60s", ""));
+
+    for node in &nodes[1..] {
+        world.disks[&node.first].make_room();
+        world.kill(*node);
+        world.restart(*node);
+    }
+    let read = |key| {
+        let answer = || client.ask(nodes[0], "GET", &format!("/kv/{key}?consistency=all"), b"");
+        world::patiently("all answer", || answer().filter(|(status, _)| *status < 500))
+    };
+    assert_eq!([read("large"), read("counter")], [(200, large), (200, "1".to_owned())]);
+    assert_eq!([read("a").0, read("b").0], [404, 404]);
 }
 
 /// What the clients of the hot keys have seen.

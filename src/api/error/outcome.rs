@@ -47,23 +47,26 @@ pub(crate) fn error(
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
         &Ok(Outcome::Contended { may_have_written }) => return Error::Contended { may_have_written },
         Ok(Outcome::Failed(votes)) => {
+            let needed = votes.needed.into();
             let missing = missing(votes, attempt, "not waited for", facts);
-            return Error::NoQuorum { is_write, needed: votes.needed.into(), reachable: votes.acks.len(), missing };
+            // Full disks refuse the prepare of an update, also for a get that continues as one.
+            return match to_blame(votes, |reason| reason == FailureReason::ReadOnly, facts) {
+                Some(nodes) if is_write => Error::DiskFull { nodes },
+                Some(failed) => {
+                    Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks: acks(votes, facts), missing }
+                }
+                None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
+            };
         }
         Ok(Outcome::Indeterminate(votes)) => {
-            let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
-            let needed: usize = votes.needed.into();
+            let acks = acks(votes, facts);
+            let needed = votes.needed.into();
             let missing = missing(votes, attempt, "no answer", facts);
 
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
-            let (refusing, others): (Vec<(NodeId, FailureReason)>, Vec<_>) =
-                votes.missing.iter().copied().partition(|(_, reason)| is_disk(*reason));
-            // The disks are to blame only if the operation would have failed even with the answers of all others.
-            if !refusing.is_empty() && votes.acks.len() + others.len() < needed {
-                let is_full = refusing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly);
-                let failed = refusing.iter().map(|(node, _)| facts.name(*node)).collect();
-                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
+            if let Some(failed) = to_blame(votes, is_disk, facts) {
+                return Error::ReplicaDisks { is_full: has_full_disk(votes), is_write, failed, needed, acks, missing };
             }
 
             return match attempt {
@@ -107,13 +110,16 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
         Ok(Outcome::Indeterminate(votes)) => {
             (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "no answer", facts))
         }
+        Ok(Outcome::Failed(votes)) => {
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "not waited for", facts))
+        }
         _ => match error(&outcome, ReadOrWrite::Write, coordinator, facts) {
             Error::NoQuorum { needed, reachable, missing, .. } => (needed, reachable, missing),
             other => return other,
         },
     };
-    let is_disk_full = matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes))
-        if votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly));
+    let is_disk_full =
+        matches!(&outcome, Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) if has_full_disk(votes));
     let of = match key.transaction() {
         Some(_) => "the record of a transaction".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
@@ -148,6 +154,26 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
     }
 }
 
+/// Returns the replicas that have refused for a reason that `is_disk`, if there is no quorum even with all others.
+fn to_blame(
+    votes: &MissingReplicas,
+    is_disk: impl Fn(FailureReason) -> bool,
+    facts: &impl NodeFacts,
+) -> Option<Vec<String>> {
+    let refusing = votes.missing.iter().filter(|(_, reason)| is_disk(*reason));
+    let refusing: Vec<String> = refusing.map(|(node, _)| facts.name(*node)).collect();
+    let others = votes.acks.len() + votes.missing.len() - refusing.len();
+    (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
+}
+
+fn has_full_disk(votes: &MissingReplicas) -> bool {
+    votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
+}
+
+fn acks(votes: &MissingReplicas, facts: &impl NodeFacts) -> Vec<String> {
+    votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect()
+}
+
 /// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
 fn missing(
     votes: &MissingReplicas,
@@ -159,7 +185,7 @@ fn missing(
         FailureReason::NoAnswer => default,
         FailureReason::TimedOut => "no answer",
         FailureReason::ReadOnly => DISK_FULL,
-        FailureReason::Stopped if attempt == ReadOrWrite::Read => "cannot read its log",
+        FailureReason::Stopped if attempt == ReadOrWrite::Read => "its disk has failed",
         FailureReason::Stopped => FLUSH_FAILED,
         FailureReason::Recovering => "recovering",
         FailureReason::Refused => "refused",
