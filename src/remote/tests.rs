@@ -150,6 +150,27 @@ fn request_goes_to_primary_with_options() {
     assert!(client.take_notes().is_empty());
 }
 
+/// A transaction has renamed "old" to "new", and has committed. The listing still describes the values before it.
+#[test]
+fn scan_reads_the_keys_with_intents() {
+    let (listener, address) = Fake::listen();
+    let page = ring(3, &[("a", &address)]);
+    let keys = json!({ "next": null, "keys": [
+        { "key": "old", "version": "1.1.0", "value": true, "intent": true },
+        { "key": "new", "version": "1.1.0", "value": false, "intent": true },
+        { "key": "plain", "version": "1.1.0", "value": true },
+    ] });
+    let words = move |request: &str, _: &[u8]| match request.split('?').next()? {
+        "GET /keys" => Some((200, String::new(), keys.to_string())),
+        "GET /kv/old" => Some((404, String::new(), "{}".to_owned())),
+        "GET /kv/new" => ok(&["a"], "value"),
+        _ => Some((200, String::new(), page.clone())),
+    };
+    let node = Fake::serve(listener, Box::new(words));
+    assert_eq!(client(&[&node.address], false).scan().unwrap().found, [&b"new"[..], b"plain"]);
+    assert_eq!(node.asked("GET /kv").len(), 2);
+}
+
 #[test]
 fn failed_node_is_reported_once_and_deprioritized() {
     let (mut client, a, b) = pair(|_| None);

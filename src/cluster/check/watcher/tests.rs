@@ -171,6 +171,26 @@ fn non_member_need_not_detect_deaths() {
 }
 
 #[test]
+fn drop_of_ballot_requires_covering_floors() {
+    let cluster = cluster();
+    let epoch = cluster.world.topology.epoch();
+    let key = Key::new("never written").unwrap();
+    let version = Version { time: cluster.now(), ..Version::ZERO };
+    let is_reported = |key: &Key| {
+        let mut watcher = Watcher::default();
+        watcher.moves.insert(cluster.world.topology.record());
+        let copy = QuorumClaim { node: NodeId(9), key, version, epoch, level: Level::Quorum };
+        watcher.check_dropped(&cluster.world, &cluster.observers.checkers.acks, copy, |_| None).is_some()
+    };
+    assert!(is_reported(&key.ballot()), "the owners lack it");
+    for node in cluster.world.nodes.keys() {
+        cluster.world.store(*node).unwrap().raise_floor(epoch, &[TokenRange::ALL], version).unwrap();
+    }
+    assert!(!is_reported(&key.ballot()), "the owners have purged it");
+    assert!(is_reported(&key), "a floor excuses no value that nobody has deleted");
+}
+
+#[test]
 fn drop_requires_confirmed_or_lost_copies() {
     let mut cluster = cluster();
     let owned_by_founders =
