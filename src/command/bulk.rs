@@ -9,10 +9,13 @@
 //! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes `EXACT` before
 //! it. That line has no tab, so it cannot be taken for a key.
 
+mod window;
+
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
+use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::numbers::counted;
 use super::response::{LoadProgress, Milestone, ProgressFn, Response};
@@ -66,7 +69,7 @@ pub(super) fn fill(
     Ok(Response::Filled { keys, took, prefix: String::new() })
 }
 
-/// Puts the lines of a file in order. Holds one line in memory at a time.
+/// Puts the lines of a file, through a [`PutWindow`].
 ///
 /// Stops at the first line that cannot be put, so that "n keys" always means the first n lines.
 pub(super) fn load(
@@ -76,57 +79,110 @@ pub(super) fn load(
     progress: ProgressFn<'_>,
 ) -> Result<LoadProgress, CommandError> {
     let name = shown_name(path);
-    let failure = |problem: &str, keys: u64, remedy| match keys {
-        0 => CommandError::file(&name, problem, "nothing was changed", remedy),
-        _ => CommandError::file(&name, problem, &format!("{} acknowledged", lines_are(keys)), remedy),
+    let failure = |(problem, remedy): FileProblem, keys: u64| match keys {
+        0 => CommandError::file(&name, &problem, "nothing was changed", remedy),
+        _ => CommandError::file(&name, &problem, &format!("{} acknowledged", lines_are(keys)), remedy),
     };
-    let unreadable = |error: io::Error, keys| failure(&error.to_string(), keys, "check the name and the permissions");
+    let refused = |FailedPut { number, last_sent, error }| CommandError::Load {
+        path: name.clone(),
+        line: number,
+        last_sent,
+        source: error,
+    };
 
-    let (mut reader, size) = open(path).map_err(|error| unreadable(error, 0))?;
-    let max_value = backend.max_value();
-    let mut loaded = LoadProgress { keys: 0, bytes: (0, size), is_cleaned: false, done: false, took: Time(0) };
-    let mut line = Vec::new();
-    let mut has_returns = false;
-    while !backend.must_stop() {
-        line.clear();
+    let mut file = PairReader::open(path, backend.max_value()).map_err(|problem| failure(problem, 0))?;
+    let mut puts = PutWindow::new();
+    let mut next_report = REPORT_EVERY;
+    let is_done = loop {
+        if backend.must_stop() {
+            break Ok(false);
+        }
+        match file.next_pair() {
+            Ok(Some((key, value))) => puts.put(backend, &key, &value, options).map_err(refused)?,
+            Ok(None) => break Ok(true),
+            Err(problem) => break Err(problem),
+        }
+        if puts.acknowledged >= next_report {
+            next_report += REPORT_EVERY;
+            progress(Milestone::Loaded(file.progress(puts.acknowledged, puts.took)))?;
+        }
+    };
+
+    puts.finish(backend).map_err(refused)?;
+    let keys = puts.acknowledged;
+    if is_done.map_err(|problem| failure(problem, keys))? {
+        Ok(LoadProgress { done: true, ..file.progress(keys, puts.took) })
+    } else {
+        Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(keys)) })
+    }
+}
+
+/// Reads the keys and values of a file. Holds one line in memory at a time.
+struct PairReader {
+    reader: BufReader<File>,
+    max_value: usize,
+    line: Vec<u8>,
+    pairs: u64,
+    /// The bytes read so far, and the size of the file.
+    bytes: (u64, u64),
+    /// True if the first line has a mark of Windows, and if that is a carriage return.
+    is_cleaned: bool,
+    has_returns: bool,
+}
+
+/// A problem with a file, and its remedy.
+type FileProblem = (String, &'static str);
+
+impl PairReader {
+    fn open(path: &Path, max_value: usize) -> Result<PairReader, FileProblem> {
+        let (reader, size) = open(path).map_err(|error| unreadable(&error))?;
+        let bytes = (0, size);
+        Ok(PairReader { reader, max_value, line: Vec::new(), pairs: 0, bytes, is_cleaned: false, has_returns: false })
+    }
+
+    /// Returns the next key with its value, or `None` at the end of the file.
+    fn next_pair(&mut self) -> Result<Option<Pair>, FileProblem> {
+        let is_first = self.bytes.0 == 0;
+        self.line.clear();
         // Without a limit, a file without line ends would be read into memory whole.
-        let mut limited = reader.by_ref().take(max_line(max_value) as u64 + 1);
-        if limited.read_until(b'\n', &mut line).map_err(|error| unreadable(error, loaded.keys))? == 0 {
-            return Ok(LoadProgress { done: true, ..loaded });
+        let mut limited = self.reader.by_ref().take(max_line(self.max_value) as u64 + 1);
+        if limited.read_until(b'\n', &mut self.line).map_err(|error| unreadable(&error))? == 0 {
+            return Ok(None);
         }
 
-        let is_first = loaded.bytes.0 == 0;
-        loaded.bytes.0 += line.len() as u64;
-        let mut text = line.as_slice();
+        self.bytes.0 += self.line.len() as u64;
+        let mut text = self.line.as_slice();
         if is_first {
-            if line == EXACT {
-                continue;
+            if text == EXACT {
+                return self.next_pair();
             }
-            if line.starts_with(UTF_16_MARK) {
-                return Err(failure("is UTF-16", 0, "save it as UTF-8 and load again"));
+            if text.starts_with(UTF_16_MARK) {
+                return Err(("is UTF-16".to_owned(), "save it as UTF-8 and load again"));
             }
-            loaded.is_cleaned = has_windows_marks(&line);
+            self.is_cleaned = has_windows_marks(text);
             // The first line decides for the whole file. In any other file, a final `\r` belongs to the value.
-            has_returns = line.ends_with(b"\r\n");
+            self.has_returns = text.ends_with(b"\r\n");
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
-        if has_returns {
+        if self.has_returns {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
         }
 
-        let number = loaded.keys + 1;
-        let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "fix the line and load again");
-        let (key, value) = parse_line(text, max_value).map_err(malformed)?;
-        let reply = put(backend, &key, &value, options);
-        let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?;
-
-        loaded.keys = number;
-        loaded.took = loaded.took.plus(report.took);
-        if loaded.keys.is_multiple_of(REPORT_EVERY) {
-            progress(Milestone::Loaded(loaded))?;
-        }
+        self.pairs += 1;
+        let malformed = |what| (format!("line {} {what}", self.pairs), "fix the line and load again");
+        parse_line(text, self.max_value).map(Some).map_err(malformed)
     }
-    Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(loaded.keys)) })
+
+    fn progress(&self, keys: u64, took: Time) -> LoadProgress {
+        LoadProgress { keys, bytes: self.bytes, is_cleaned: self.is_cleaned, done: false, took }
+    }
+}
+
+/// A key and its value.
+type Pair = (Vec<u8>, Vec<u8>);
+
+fn unreadable(error: &io::Error) -> FileProblem {
+    (error.to_string(), "check the name and the permissions")
 }
 
 /// Opens a file, and returns its size too.
@@ -146,7 +202,7 @@ pub const fn max_line(max_value: usize) -> usize {
 }
 
 /// Returns the key and the value of a line, or what is wrong with the line.
-fn parse_line(line: &[u8], max_value: usize) -> Result<(Vec<u8>, Vec<u8>), &'static str> {
+fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     if let Some(pair) = parse_quoted(line) {
         return Ok(pair);

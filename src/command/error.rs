@@ -186,8 +186,9 @@ pub enum CommandError {
     Cluster(Error),
     /// E402: a file could not be read or written. `path` is escaped; `changed` says what was done before.
     File { path: String, problem: String, changed: String, remedy: &'static str },
-    /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored.
-    Load { path: String, line: u64, source: Error },
+    /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored. The later ones up
+    /// to `last_sent` may be.
+    Load { path: String, line: u64, last_sent: u64, source: Box<Error> },
     /// The cluster refused the key with this `number` in a `fill`. The earlier keys are stored.
     Fill { number: u64, source: Error },
     /// E142: `back` or `goto` could not replay the session. The session is unchanged.
@@ -216,9 +217,8 @@ impl CommandError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             CommandError::Usage(_) => Some(ErrorCode::Usage),
-            CommandError::Cluster(error)
-            | CommandError::Load { source: error, .. }
-            | CommandError::Fill { source: error, .. } => Some(error.code()),
+            CommandError::Cluster(error) | CommandError::Fill { source: error, .. } => Some(error.code()),
+            CommandError::Load { source, .. } => Some(source.code()),
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
             CommandError::NeedsTime { .. } => Some(ErrorCode::NeedsSimulation),
@@ -235,9 +235,12 @@ impl CommandError {
             Self::File { path, problem, changed, remedy } => {
                 Diagnostic::new(ErrorCode::File, format!("{path}: {problem}: {changed}")).hint(remedy.to_owned())
             }
-            Self::Load { path, line, source } => {
+            Self::Load { path, line, last_sent, source } => {
                 let cause = source.diagnostic();
-                let message = format!("{} ({} acknowledged)", cause.sentence(), lines_are(line.saturating_sub(1)));
+                let stored = lines_are(line.saturating_sub(1));
+                let later = format!("; later ones up to line {last_sent} may be written too");
+                let later = if last_sent > line { &later } else { "" };
+                let message = format!("{} ({stored} acknowledged{later})", cause.sentence());
                 Diagnostic { message, says_unchanged: false, ..cause }.context(format_args!("line {line} of {path}"))
             }
             // The earlier keys were written, so the text must not say that nothing was changed.

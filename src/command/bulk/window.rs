@@ -1,0 +1,123 @@
+//! Keeps several puts of a long `load` in flight on a simulated cluster.
+//!
+//! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
+//! every replica, and the real disk would be synced for every 100 ms of that time.
+
+use std::collections::VecDeque;
+
+use crate::api::{Backend, Error, KeyAction, KeyRequest, RequestOptions};
+use crate::types::{Key, Time};
+
+/// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
+pub(super) struct PutWindow<B: Backend> {
+    /// The oldest first.
+    in_flight: VecDeque<PendingPut<B>>,
+    /// The bytes of their values.
+    bytes: usize,
+    /// The number of the last put that is acknowledged, as all before it are.
+    pub acknowledged: u64,
+    /// The time during which a put was in flight.
+    pub took: Time,
+}
+
+struct PendingPut<B: Backend> {
+    key: Key,
+    bytes: usize,
+    pending: B::Pending,
+}
+
+/// The first put that has failed. The later ones up to `last_sent` may have taken effect.
+pub(super) struct FailedPut {
+    pub number: u64,
+    pub last_sent: u64,
+    pub error: Box<Error>,
+}
+
+impl<B: Backend> PutWindow<B> {
+    pub fn new() -> Self {
+        PutWindow { in_flight: VecDeque::new(), bytes: 0, acknowledged: 0, took: Time(0) }
+    }
+
+    /// Starts a put, and waits until there is room for the next. After an error no put is in flight.
+    pub fn put(
+        &mut self,
+        backend: &mut B,
+        key: &[u8],
+        value: &[u8],
+        options: &RequestOptions,
+    ) -> Result<(), FailedPut> {
+        let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
+            Ok(request) => {
+                // Of two concurrent puts of a key either may win, but the later line must.
+                while self.in_flight.iter().any(|put| put.key == request.key) {
+                    self.wait_for_oldest(backend)?;
+                }
+                let key = request.key.clone();
+                backend.start(request).map(|pending| PendingPut { key, bytes: value.len(), pending })
+            }
+            Err(error) => Err(error),
+        };
+        match started {
+            Ok(put) => {
+                self.bytes += put.bytes;
+                self.in_flight.push_back(put);
+            }
+            Err(error) => {
+                self.finish(backend)?;
+                let number = self.acknowledged + 1;
+                return Err(FailedPut { number, last_sent: number, error: error.into() });
+            }
+        }
+
+        // Other backends have the answer when they return from `start`.
+        let overlaps = self.acknowledged >= SEQUENTIAL_PUTS && backend.simulator().is_ok();
+        let max_puts = if overlaps { MAX_PUTS } else { 1 };
+        while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
+            self.wait_for_oldest(backend)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for all puts.
+    pub fn finish(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+        while !self.in_flight.is_empty() {
+            self.wait_for_oldest(backend)?;
+        }
+        Ok(())
+    }
+
+    fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+        let Some(mut oldest) = self.in_flight.pop_front() else { return Ok(()) };
+        self.bytes -= oldest.bytes;
+        let before = virtual_time(backend);
+        match backend.wait_for(&mut oldest.pending) {
+            Ok(report) => {
+                // The latencies of puts that overlap must not be added up.
+                let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
+                self.took = self.took.plus(waited.unwrap_or(report.into_written().took));
+                self.acknowledged += 1;
+                Ok(())
+            }
+            Err(error) => {
+                let number = self.acknowledged + 1;
+                let last_sent = number + self.in_flight.len() as u64;
+                for mut put in self.in_flight.drain(..) {
+                    // The backend keeps an answer until it is taken.
+                    drop(backend.wait_for(&mut put.pending));
+                }
+                Err(FailedPut { number, last_sent, error: error.into() })
+            }
+        }
+    }
+}
+
+fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
+    backend.simulator().ok().map(|simulator| simulator.virtual_time())
+}
+
+/// The first puts go one at a time, so that those of a small file can be followed on the page.
+const SEQUENTIAL_PUTS: u64 = 10_000;
+/// Enough for many records in each commit.
+const MAX_PUTS: usize = 256;
+/// It bounds the memory for large values.
+const MAX_BYTES: usize = 1 << 20;
