@@ -229,21 +229,39 @@ impl Log {
     /// # Errors
     /// [`StorageError::SegmentReplaced`] if a merge has moved the record since `at` was looked up; E101 if it is damaged.
     pub fn read(&self, at: Location) -> Result<Record, StorageError> {
+        let length = at.length.min(record::MAX_RECORD_BYTES as u32);
+        let (segment, bytes) = self.read_bytes(Location { length, ..at })?;
+        decode_whole(&bytes, &segment, at)
+    }
+
+    /// Like [`Log::read`], for `locations` in ascending order. One call to the disk reads many records.
+    pub fn read_each(&self, mut locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+        while let Some(&first) = locations.first() {
+            let is_near = |at: &Location| at.segment == first.segment && at.offset - first.offset < READ_CHUNK_BYTES;
+            let (chunk, rest) = locations.split_at(locations.partition_point(is_near));
+            let last = chunk[chunk.len() - 1];
+            let length = last.offset - first.offset + last.length;
+            let (segment, bytes) = self.read_bytes(Location { length, ..first })?;
+            for &at in chunk {
+                let record = &bytes[(at.offset - first.offset) as usize..][..at.length as usize];
+                visit(decode_whole(record, &segment, at)?);
+            }
+            locations = rest;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn read_bytes(&self, at: Location) -> Result<(Segment, Vec<u8>), StorageError> {
         if self.written.load(Ordering::Acquire) < LogPosition::from(at).0 {
             self.write()?;
         }
 
         // A merge may rename the file between the lookup of its name and its opening. A second attempt finds the new name.
-        let (Segment { name, seed, .. }, file) =
-            self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
-
-        let bytes = file.read(at.offset.into(), at.length.min(record::MAX_RECORD_BYTES as u32).into());
-        let bytes = bytes.map_err(|error| StorageError::reading(&name, at.offset, &error))?;
-        match record::decode(&bytes, seed) {
-            Ok((record, length)) if length == bytes.len() => Ok(record),
-            Ok(_) => Err(StorageError::damaged(&name, at.offset, RecordError::Length)),
-            Err(error) => Err(StorageError::damaged(&name, at.offset, error)),
-        }
+        let (segment, file) = self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
+        let bytes = file.read(at.offset.into(), at.length.into());
+        let bytes = bytes.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
+        Ok((segment, bytes))
     }
 
     /// Returns the name of the file that holds the record at `at`, or `None` if a merge has moved the record.
@@ -328,6 +346,16 @@ impl Log {
     }
 }
 
+/// Decodes the `bytes` from the location `at`, which must be exactly one record.
+#[inline]
+fn decode_whole(bytes: &[u8], segment: &Segment, at: Location) -> Result<Record, StorageError> {
+    match record::decode(bytes, segment.seed) {
+        Ok((record, length)) if length == bytes.len() => Ok(record),
+        Ok(_) => Err(StorageError::damaged(&segment.name, at.offset, RecordError::Length)),
+        Err(error) => Err(StorageError::damaged(&segment.name, at.offset, error)),
+    }
+}
+
 /// Returns the ordinal of the log's segment number `index`, before any merge.
 fn ordinal(index: usize) -> u32 {
     (index as u32) << GENERATION_BITS
@@ -335,6 +363,8 @@ fn ordinal(index: usize) -> u32 {
 
 /// The time between two syncs under the policy `interval`.
 pub const SYNC_INTERVAL: Time = Time(100 * Time::MILLISECOND.0);
+/// [`Log::read_each`] reads the records that begin within this many bytes at once.
+const READ_CHUNK_BYTES: u32 = 256 << 10;
 /// The low bits of an ordinal count merges. The other 28 number the segments of one process: 16 PiB of full ones.
 const GENERATION_BITS: u32 = 4;
 

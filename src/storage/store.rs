@@ -248,6 +248,11 @@ impl Store {
         Ok(self.lookup(&shard, key, |slot| slot.map(|slot| slot.version)))
     }
 
+    /// Returns the floor at the token of `key`, whether or not the store has that key.
+    pub fn floor(&self, key: &Key) -> Version {
+        self.table.lock(key.token()).floor(key.token())
+    }
+
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
     pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
         let lost = self.control().latest.lost;

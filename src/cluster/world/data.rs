@@ -10,11 +10,6 @@ use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::types::{Entry, Key, KeyCounts, NodeId, Token, TokenRange, Value, Version};
 
-/// The most keys that [`World::each_version`] reads at once.
-const PAGE_KEYS: usize = 1_000;
-/// The most bytes that it reads at once.
-const PAGE_BYTES: usize = 1 << 20;
-
 /// Statistics that need no scan of the keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct QuickStats {
@@ -92,20 +87,9 @@ impl World {
         list_page(store, &self.topology, range, after, limit, self.now)
     }
 
-    /// Calls `show` with every entry of a node that is up, a page at a time. It bypasses the cache and the counters.
+    /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the cache and the counters.
     pub(crate) fn each_version(&self, id: NodeId, show: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
-        let Some(store) = self.store(id) else { return Ok(()) };
-        let mut after: Option<Key> = None;
-        loop {
-            let (page, more) = store.entries(&[TokenRange::ALL], after.as_ref(), PAGE_KEYS, PAGE_BYTES)?;
-            after = page.last().map(|(key, _)| key.clone());
-            for (key, entry) in page {
-                show(key, entry);
-            }
-            if !more || after.is_none() {
-                return Ok(());
-            }
-        }
+        self.store(id).map_or(Ok(()), |store| store.each_entry(show))
     }
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.

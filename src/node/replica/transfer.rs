@@ -176,10 +176,11 @@ impl Replica {
 
     /// Returns the floor that proves that this version of `key` was deleted. A recovering replica proves nothing.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
-        let lookup = self.store.version(self.store.epoch(), key).ok()?;
-        if self.is_recovering() {
+        // The floor is at hand, whereas the key is in cold memory.
+        if version > self.store.floor(key) || self.is_recovering() {
             return None;
         }
+        let lookup = self.store.version(self.store.epoch(), key).ok()?;
         (version <= lookup.floor).then_some(lookup.floor)
     }
 }

@@ -68,6 +68,24 @@ impl Store {
         Ok((entries, false))
     }
 
+    /// Calls `visit` with every entry, in the order of the log. It bypasses the cache, and no merge runs meanwhile.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn each_entry(&self, visit: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
+        let _merging = lock(&self.merging);
+        let mut locations = Vec::new();
+        for shard in self.table.lock_each() {
+            locations.extend(shard.current_within(TokenRange::ALL).map(|(_, slot)| slot.at));
+        }
+        locations.sort_unstable();
+        self.log.read_each(&locations, &mut |record| match record.body {
+            RecordBody::Version { key, entry } => visit(key, entry),
+            // The checksum was right, so this is a bug and no fault of the disk.
+            _ => panic!("record {} should be an entry, but is a control record", record.sequence),
+        })
+    }
+
     /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
     ///
     /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.

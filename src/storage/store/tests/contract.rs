@@ -237,6 +237,23 @@ fn inherit_drops_entries_below_donor_floor() {
     assert_sound(&heir);
 }
 
+/// The log has several segments, overwritten records, a value larger than one read, and a record that is only staged.
+#[test]
+fn each_entry_gives_the_same_as_pages() {
+    let (store, _) = open(&MemoryDisk::new(), 1 << 20);
+    for time in 1..=300 {
+        let length = if time == 250 { 300_000 } else { 10_000 };
+        let applied = put(&store, time % 200, &Entry::new(Some(value(time, length)), version(time), None));
+        commit(&store, applied);
+    }
+    put(&store, 7, &tombstone(301));
+
+    let mut entries = Vec::new();
+    store.each_entry(&mut |key, entry| entries.push((key, entry))).unwrap();
+    entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+    assert!(entries.len() == 200 && entries == contents(&store));
+}
+
 /// A crash may end the log after the discard, so no later record must be needed to bring the ballot back.
 #[test]
 fn discard_of_one_token_keeps_its_ballot() {
