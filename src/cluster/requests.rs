@@ -232,7 +232,7 @@ impl Cluster {
 
         let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
         let missed = missed.map(|write| MissedWrite {
-            write: write_summary(&self.world, write),
+            write: write_summary(&self.world, &write),
             before: started.since(write.acknowledged),
         });
 

@@ -4,13 +4,13 @@
 //! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
 //! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
 //!
-//! Caveats: memory grows by eight bytes a write, unless it is [limited](AckHistory::limit_memory). A node that confirms a
-//! version again after losing it still counts as having lost it. After a reopening, the newest recovered version of each key
-//! counts as acknowledged.
+//! Caveats: a key takes about 200 bytes, and each write some 15 more until memory is [limited](AckHistory::limit_memory).
+//! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
+//! recovered version of each key counts as acknowledged.
 
 mod lost_writes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -19,14 +19,18 @@ use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown, violation};
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
-use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
+use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version};
 
 pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
 
 /// The history of all keys.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct AckHistory {
-    keys: HashMap<Key, KeyHistory, ByToken<0>>,
+    /// Up to half of a hash table is empty, so the histories are in boxes.
+    keys: HashMap<Key, Box<KeyHistory>, ByToken<0>>,
+    /// The [`hash`] of every entry that was written.
+    written: HashSet<u64, ByToken<0>>,
+    holders: SharedHolders,
     /// The number of reads checked.
     pub reads: u64,
     /// The violations of KV-4 among them.
@@ -65,8 +69,13 @@ pub(in crate::cluster) struct UnsyncedLoss {
 pub(in crate::cluster) struct KeyHistory {
     /// The newest acknowledged write.
     pub acked: Option<AckedWrite>,
-    /// The hashes of all entries written, sorted.
-    written: Vec<u64>,
+    /// `None` for most keys.
+    special: Option<Box<SpecialWrites>>,
+}
+
+/// The writes of a key that are more than a plain put with a known outcome.
+#[derive(Debug, Default)]
+struct SpecialWrites {
     /// The newest delete that was acknowledged or is indeterminate.
     deleted: Option<Version>,
     /// The deletes without an outcome: they are under way, or their coordinator is gone.
@@ -76,7 +85,7 @@ pub(in crate::cluster) struct KeyHistory {
     /// The values that an update has stored again: each new version, and the id of the write. A clear goes by the id.
     rewritten: Vec<(Version, Version)>,
     /// The newest write that may or may not have taken effect.
-    indeterminate: Option<Box<TimedWrite>>,
+    indeterminate: Option<TimedWrite>,
 }
 
 /// A write that was acknowledged to its client.
@@ -85,52 +94,96 @@ pub(in crate::cluster) struct AckedWrite {
     pub version: Version,
     pub is_tombstone: bool,
     expires: Option<Time>,
-    /// The nodes that confirmed it.
-    pub confirmed: NodeList,
-    /// The nodes that it was sent to: during a ring change, the owners on both rings.
-    targets: NodeList,
-    /// The nodes that have since stopped being owners, and have dropped it.
-    former_owners: NodeList,
-    summary: TimedWrite,
+    holders: Arc<Holders>,
+    /// These four are as in its [summary](AckedWrite::summary).
+    value_hash: u64,
+    short_value: Option<Value>,
+    began: Time,
+    acknowledged: Time,
     /// The epoch and the level of the write. They are unknown for a recovered version.
     pub guarantee: Option<(Epoch, Level)>,
 }
 
+/// The nodes that have, or should have, an acknowledged write.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct Holders {
+    /// The nodes that confirmed it.
+    confirmed: NodeList,
+    /// The nodes that it was sent to: during a ring change, the owners on both rings.
+    targets: NodeList,
+    /// The nodes that have since stopped being owners, and have dropped it.
+    former_owners: NodeList,
+}
+
+/// All distinct [`Holders`]. They are large, and the keys of one range have only a few different ones.
+#[derive(Debug, Default)]
+struct SharedHolders(HashSet<Arc<Holders>>);
+
+impl SharedHolders {
+    /// Changes the holders of `write`, and shares the result with other writes.
+    fn change(&mut self, write: &mut AckedWrite, change: impl FnOnce(&mut Holders)) {
+        let mut holders = *write.holders;
+        change(&mut holders);
+        write.holders = self.0.get(&holders).cloned().unwrap_or_else(|| {
+            let new = Arc::new(holders);
+            self.0.insert(Arc::clone(&new));
+            new
+        });
+    }
+
+    fn unconfirm(&mut self, write: &mut AckedWrite, node: NodeId) {
+        self.change(write, |Holders { confirmed, .. }| {
+            *confirmed = confirmed.as_slice().iter().copied().filter(|holder| *holder != node).collect();
+        });
+    }
+}
+
 impl AckedWrite {
     pub fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
+        let TimedWrite { version, hash, value, began, acknowledged } = TimedWrite::new(entry);
         AckedWrite {
-            version: entry.version,
-            is_tombstone: entry.value.is_none(),
+            version,
+            is_tombstone: hash.is_none(),
             expires: entry.expires,
-            confirmed,
-            targets,
-            former_owners: NodeList::NONE,
-            summary: TimedWrite::new(entry),
+            holders: Arc::new(Holders { confirmed, targets, former_owners: NodeList::NONE }),
+            value_hash: hash.unwrap_or_default(),
+            short_value: value,
+            began,
+            acknowledged,
             guarantee: None,
         }
+    }
+
+    /// Returns the nodes that confirmed it.
+    pub fn confirmed(&self) -> &NodeList {
+        &self.holders.confirmed
+    }
+
+    /// Returns it as the report of a loss shows it.
+    fn summary(&self) -> TimedWrite {
+        let AckedWrite { version, began, acknowledged, .. } = *self;
+        let hash = (!self.is_tombstone).then_some(self.value_hash);
+        TimedWrite { version, hash, value: self.short_value.clone(), began, acknowledged }
     }
 
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
     ///
     /// If all targets confirmed and keep it, every replica must. Otherwise only those that confirmed it and stayed owners.
     pub fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
-        let was_everywhere = self.targets.as_slice().iter().all(|node| self.confirmed.contains(*node) && keeps(*node));
-        let has_stayed = |node| self.confirmed.contains(node) && !self.former_owners.contains(node);
+        let Holders { confirmed, targets, former_owners } = &*self.holders;
+        let was_everywhere = targets.as_slice().iter().all(|node| confirmed.contains(*node) && keeps(*node));
+        let has_stayed = |node| confirmed.contains(node) && !former_owners.contains(node);
         replicas.as_slice().iter().filter(|node| keeps(**node) && (was_everywhere || has_stayed(**node))).count()
     }
 
     /// Returns the time of the acknowledgement.
     pub fn at(&self) -> Time {
-        self.summary.acknowledged
+        self.acknowledged
     }
 
     /// Returns true for a delete, and for a value that has expired.
     pub fn is_gone(&self, now: Time) -> bool {
         self.is_tombstone || self.expires.is_some_and(|at| at <= now)
-    }
-
-    fn unconfirm(&mut self, has_dropped: impl Fn(NodeId) -> bool) {
-        self.confirmed = self.confirmed.as_slice().iter().copied().filter(|node| !has_dropped(*node)).collect();
     }
 }
 
@@ -145,33 +198,45 @@ impl KeyHistory {
     /// A delete can have the same version if its coordinator's clock was set back and its log lost the earlier write.
     pub fn may_be_deleted_since(&self, version: Version, now: Time) -> bool {
         let has_expired = |(written, expires): &(Version, Time)| *written >= version && *expires <= now;
-        let newest_delete = self.deleted.max(self.deleting.last().copied());
-        newest_delete >= Some(version) || self.expiring.iter().any(has_expired)
+        self.special.as_ref().is_some_and(|special| {
+            let newest_delete = special.deleted.max(special.deleting.last().copied());
+            newest_delete >= Some(version) || special.expiring.iter().any(has_expired)
+        })
+    }
+
+    fn special_mut(&mut self) -> &mut SpecialWrites {
+        self.special.get_or_insert_default()
     }
 
     /// Notes that the write of `version`, if it is a delete, has an outcome by which it may take effect.
     fn settle_delete(&mut self, version: Version) {
-        self.deleted = self.deleted.max(self.deleting.take(&version));
+        if let Some(special) = &mut self.special {
+            special.deleted = special.deleted.max(special.deleting.take(&version));
+        }
     }
 
     /// Notes that the values up to the id `before` are gone, also those that have a higher version.
     fn clear_rewritten(&mut self, before: Version) {
-        let cleared = self.rewritten.extract_if(.., |(_, id)| *id <= before);
-        self.expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
+        if let Some(SpecialWrites { rewritten, expiring, .. }) = self.special.as_deref_mut() {
+            let cleared = rewritten.extract_if(.., |(_, id)| *id <= before);
+            expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
+        }
     }
 
     /// Returns true if the key has no value and no newer delete is under way.
     fn can_be_forgotten(&self, now: Time) -> bool {
-        let Some(write) = &self.acked else { return self.deleting.is_empty() };
-        write.is_gone(now) && self.deleting.last() <= Some(&write.version)
+        let deleting = self.special.as_ref().and_then(|special| special.deleting.last());
+        let Some(write) = &self.acked else { return deleting.is_none() };
+        write.is_gone(now) && deleting <= Some(&write.version)
     }
 }
 
-/// Hashes the version, value and expiry of an entry.
-fn hash(entry: &Entry) -> u64 {
+/// Hashes a key with the version, value and expiry of an entry.
+fn hash(key: &Key, entry: &Entry) -> u64 {
     let Version { time, coordinator, counter } = entry.version;
     let seed = time.0 ^ u64::from(coordinator.0).rotate_left(32) ^ u64::from(counter).rotate_left(48);
-    let seed = xxh3_64_with_seed(&entry.expires.unwrap_or(Time::NEVER).0.to_le_bytes(), seed);
+    let fields = [key.token().0, key.kind().into(), entry.expires.unwrap_or(Time::NEVER).0];
+    let seed = xxh3_64_with_seed(fields.map(u64::to_le_bytes).as_flattened(), seed);
     entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
 }
 
@@ -180,9 +245,12 @@ impl AckHistory {
     pub fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.entry(key.clone()).or_default();
         match (&entry.value, &entry.lineage) {
-            (None, None) => _ = history.deleting.insert(entry.version),
+            (None, None) => _ = history.special_mut().deleting.insert(entry.version),
             // An update may send several entries, and only the last one has an outcome.
-            (None, Some(_)) => history.deleted = history.deleted.max(Some(entry.version)),
+            (None, Some(_)) => {
+                let special = history.special_mut();
+                special.deleted = special.deleted.max(Some(entry.version));
+            }
             (Some(_), _) => {}
         }
 
@@ -190,14 +258,12 @@ impl AckHistory {
         if self.sweeps_at.is_some() {
             return;
         }
-        let hash = hash(entry);
-        if let Err(index) = history.written.binary_search(&hash) {
-            history.written.insert(index, hash);
+        if self.written.insert(hash(key, entry)) {
             if let Some(expires) = entry.expires {
-                history.expiring.push((entry.version, expires));
+                history.special_mut().expiring.push((entry.version, expires));
             }
             if entry.id() < entry.version {
-                history.rewritten.push((entry.version, entry.id()));
+                history.special_mut().rewritten.push((entry.version, entry.id()));
                 history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
             }
         }
@@ -205,8 +271,8 @@ impl AckHistory {
 
     /// Notes that a write has definitely failed.
     pub fn on_failed(&mut self, key: &Key, version: Version) {
-        if let Some(history) = self.keys.get_mut(key) {
-            history.deleting.remove(&version);
+        if let Some(special) = self.keys.get_mut(key).and_then(|history| history.special.as_mut()) {
+            special.deleting.remove(&version);
         }
     }
 
@@ -217,7 +283,7 @@ impl AckHistory {
             history.settle_delete(write.version);
             // Acknowledgements need not come in the order of their versions.
             if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
-                history.acked = Some(write);
+                self.holders.change(history.acked.insert(write), |_| {});
             }
         }
     }
@@ -228,7 +294,7 @@ impl AckHistory {
             && let Some(write) = &mut history.acked
             && write.version == version
         {
-            write.confirmed.push(node);
+            self.holders.change(write, |holders| holders.confirmed.push(node));
         }
     }
 
@@ -250,7 +316,10 @@ impl AckHistory {
         }
         self.on_write(key, entry);
         if !is_deleted && !key.is_hidden() {
-            self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
+            // Most entries are on an earlier node too.
+            if entry.value.is_none() || self.newest(key).is_none_or(|known| known.version < entry.version) {
+                self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
+            }
             self.on_confirmed(key, entry.version, node);
         }
     }
@@ -277,29 +346,25 @@ impl AckHistory {
             let Some(gainers) = gainers(key) else { continue };
             for &node in gainers.as_slice() {
                 // A node that confirmed the write as an owner and lost it has nothing to drop. Its loss must still count.
-                if !(write.former_owners.contains(node) && self.has_lost(node, key, write.version)) {
+                if !(write.holders.former_owners.contains(node) && self.has_lost(node, key, write.version)) {
                     dropped.push((key.clone(), node));
                 }
             }
         }
 
         for (key, node) in dropped {
-            if let Some(KeyHistory { acked: Some(write), .. }) = self.keys.get_mut(&key) {
-                write.unconfirm(|holder| holder == node);
+            if let Some(write) = self.keys.get_mut(&key).and_then(|history| history.acked.as_mut()) {
+                self.holders.unconfirm(write, node);
             }
         }
     }
 
     /// Notes that a ring change is complete: the nodes that lost a key drop it.
     pub fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
-        for (key, write) in self.acked_mut() {
-            let Some(losers) = losers(key) else { continue };
-            write.former_owners = write.former_owners.as_slice().iter().chain(losers.as_slice()).copied().collect();
+        let moved = self.keys.iter_mut().filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
+        for (losers, write) in moved {
+            self.holders.change(write, |holders| holders.former_owners.extend(losers.as_slice().iter().copied()));
         }
-    }
-
-    fn acked_mut(&mut self) -> impl Iterator<Item = (&Key, &mut AckedWrite)> {
-        self.keys.iter_mut().filter_map(|(key, history)| Some((key, history.acked.as_mut()?)))
     }
 
     /// Notes that `node` was removed with all its data. `held` has the newest version of each key on the other nodes.
@@ -312,7 +377,7 @@ impl AckHistory {
         keys.retain(|key| {
             let Some(history) = self.keys.get_mut(key) else { return false };
             if let Some(write) = &mut history.acked {
-                write.unconfirm(|holder| holder == node);
+                self.holders.unconfirm(write, node);
             }
             let lost = history.acked.take_if(|write| held.get(key) < Some(&write.version));
             // A lost tombstone matters only if an older version comes back without it.
@@ -331,7 +396,7 @@ impl AckHistory {
     /// Makes memory grow only with the keys that have a value, not with the writes. This turns KV-4 off.
     pub fn limit_memory(&mut self) {
         self.sweeps_at = Some(MIN_SWEEP_KEYS);
-        self.keys.values_mut().for_each(|history| history.written = Vec::new());
+        self.written = HashSet::default();
     }
 
     /// Forgets the keys without a value, whenever the number of keys has doubled.
@@ -345,11 +410,11 @@ impl AckHistory {
     /// Returns the number of keys, and of hashes of entries.
     #[cfg(test)]
     pub fn size(&self) -> (usize, usize) {
-        (self.keys.len(), self.keys.values().map(|history| history.written.len()).sum())
+        (self.keys.len(), self.written.len())
     }
 
     pub fn get(&self, key: &Key) -> Option<&KeyHistory> {
-        self.keys.get(key)
+        self.keys.get(key).map(Box::as_ref)
     }
 
     /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are tombstones.
@@ -370,9 +435,10 @@ impl AckHistory {
     /// Returns every key ever written with its history, sorted.
     pub fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
         // Findings must not come in the order of a hash map.
-        let mut keys: Vec<_> = self.keys.iter().collect();
-        keys.sort_unstable_by_key(|(key, _)| *key);
-        keys.into_iter()
+        let mut keys: Vec<_> = self.keys.iter().map(|(key, history)| (key.token(), key, &**history)).collect();
+        // The copy of the token nearly always decides, and spares a look into the table.
+        keys.sort_unstable_by_key(|&(token, key, _)| (token, key));
+        keys.into_iter().map(|(_, key, history)| (key, history))
     }
 
     /// Returns the newest acknowledged write of each key, sorted by key.
@@ -390,12 +456,12 @@ impl AckHistory {
     /// have become a tombstone.
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
         let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
-        let is_in = |history: &KeyHistory| {
-            history.written.binary_search(&hash(entry)).is_ok()
-                || (entry.value.is_none() && history.expiring.iter().any(has_expired))
-        };
-        // A ballot is a tombstone, and no client writes it.
-        self.sweeps_at.is_some() || (key.is_ballot() && entry.value.is_none()) || self.get(key).is_some_and(is_in)
+        let special = || self.get(key)?.special.as_ref();
+        self.sweeps_at.is_some()
+            || self.written.contains(&hash(key, entry))
+            // A ballot is a tombstone, and no client writes it.
+            || (entry.value.is_none()
+                && (key.is_ballot() || special().is_some_and(|special| special.expiring.iter().any(has_expired))))
     }
 
     /// Returns the power losses that took this version from a node.
@@ -414,7 +480,7 @@ impl AckHistory {
     /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
     /// than `newest` they are no longer known, so all count.
     pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
-        let had_confirmed = |node| newest.version != version || newest.confirmed.contains(node);
+        let had_confirmed = |node| newest.version != version || newest.confirmed().contains(node);
         let mut nodes = BTreeSet::new();
         for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
             // One node can lose a version several times, and counts once.
@@ -429,7 +495,7 @@ impl AckHistory {
     /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
     /// replica: the others that confirmed it have left the ring then.
     pub fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
-        let confirmed = write.confirmed.as_slice();
+        let confirmed = write.confirmed().as_slice();
         (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
             || self.losses(key, write.version).any(|loss| loss.was_only_replica)
     }

@@ -30,7 +30,7 @@ use crate::types::{Entry, Key, NodeId, Time, Value, Version};
 pub struct TimedWrite {
     pub version: Version,
     /// The hash of the value; `None` for a delete.
-    hash: Option<u64>,
+    pub(super) hash: Option<u64>,
     /// The value, unless it is long.
     pub value: Option<Value>,
     pub began: Time,
@@ -103,12 +103,12 @@ impl HiddenWrites {
 impl AckHistory {
     /// Returns the acknowledged write that a stale read has missed. The read began at `began`; `found` is the version
     /// that it found, and true if that has a value.
-    pub fn missed(&self, key: &Key, found: (Option<Version>, bool), began: Time) -> Option<&TimedWrite> {
+    pub fn missed(&self, key: &Key, found: (Option<Version>, bool), began: Time) -> Option<TimedWrite> {
         let (version, has_value) = found;
         let write = self.newest(key).filter(|write| version < Some(write.version) && write.at() <= began)?;
         // A read that finds no value is right if the write is a delete or has expired.
         let is_noticeable = has_value || !write.is_gone(began);
-        (is_noticeable && !self.is_destroyed(key, write)).then_some(&write.summary)
+        (is_noticeable && !self.is_destroyed(key, write)).then(|| write.summary())
     }
 
     /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported: all of them, or only
@@ -136,10 +136,10 @@ impl AckHistory {
     ) -> WriteStart {
         let history = self.get(key);
         let newest = history.and_then(|history| history.acked.as_ref()).map(|newest| {
-            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.version);
-            (newest.summary.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
+            let has_it = |node: &NodeId| newest.confirmed().contains(*node) || holds(*node, newest.version);
+            (newest.summary(), replicas.as_slice().iter().copied().filter(has_it).collect())
         });
-        let indeterminate = history.and_then(|history| history.indeterminate.as_deref()).cloned();
+        let indeterminate = history.and_then(|history| history.special.as_ref()?.indeterminate.clone());
         WriteStart { at: now, newest, indeterminate }
     }
 
@@ -148,8 +148,9 @@ impl AckHistory {
         let write = TimedWrite { began: start.at, acknowledged: now, ..TimedWrite::new(entry) };
         let history = self.keys.entry(key.clone()).or_default();
         history.settle_delete(entry.version);
-        if history.indeterminate.as_ref().is_none_or(|known| known.version < write.version) {
-            history.indeterminate = Some(Box::new(write));
+        let newest = &mut history.special_mut().indeterminate;
+        if newest.as_ref().is_none_or(|known| known.version < write.version) {
+            *newest = Some(write);
         }
     }
 
@@ -163,8 +164,8 @@ impl AckHistory {
         now: Time,
     ) {
         self.writes += 1;
-        write.summary.began = start.at;
-        write.summary.acknowledged = now;
+        write.began = start.at;
+        write.acknowledged = now;
 
         // This comes first: it compares with the newest acknowledged write, which this one may replace.
         self.detect_loss(key, &write, &start, newer);
@@ -177,18 +178,19 @@ impl AckHistory {
         let indeterminate = start.indeterminate.iter().filter(|earlier| newer >= Some(earlier.version));
         let mut earlier = start.newest.iter().map(|(earlier, _)| earlier).chain(indeterminate);
         if let Some(winner) = earlier.find(|earlier| earlier.version > write.version) {
-            self.lost_to_skew.push(key, &write.summary, winner);
+            self.lost_to_skew.push(key, &write.summary(), winner);
             return;
         }
 
         // A conflict. The holders noted at the start count only if they held the write that is the newest now.
         let Some(other) = self.keys.get(key).and_then(|history| history.acked.as_ref()) else { return };
         let holders = start.newest.as_ref().filter(|(earlier, _)| earlier.version == other.version);
-        let had_other = |node| other.confirmed.contains(node) || holders.is_some_and(|(_, nodes)| nodes.contains(node));
-        let could_see_other = write.confirmed.as_slice().iter().copied().any(had_other);
-        if other.summary.hash != write.summary.hash && !could_see_other {
+        let had_other =
+            |node| other.confirmed().contains(node) || holders.is_some_and(|(_, nodes)| nodes.contains(node));
+        let could_see_other = write.confirmed().as_slice().iter().copied().any(had_other);
+        if !could_see_other && other.summary().hash != write.summary().hash {
             let (lost, winner) = if write.version < other.version { (write, other) } else { (other, write) };
-            self.lost_to_conflict.push(key, &lost.summary, &winner.summary);
+            self.lost_to_conflict.push(key, &lost.summary(), &winner.summary());
         }
     }
 }

@@ -87,7 +87,7 @@ fn destroyed_keys_are_reported_once() {
     assert_eq!(lost, [key("gone"), key("older")]);
     assert!(acks.destroyed(NodeId(1), &held, Time(9)).is_empty());
     let kept = acks.get(&key("kept")).and_then(|history| history.acked.as_ref()).unwrap();
-    assert!(kept.confirmed.is_empty());
+    assert!(kept.confirmed().is_empty());
 }
 
 #[test]

@@ -161,7 +161,7 @@ impl CopyCensus<'_> {
     fn is_lasting_delete(&self, key: &Key, write: &AckedWrite) -> bool {
         write.is_tombstone
             && write.guarantee.is_some_and(|(_, level)| is_majority(level))
-            && !write.confirmed.as_slice().iter().any(|node| self.acks.has_lost(*node, key, write.version))
+            && !write.confirmed().as_slice().iter().any(|node| self.acks.has_lost(*node, key, write.version))
     }
 
     /// KV-7: checks that no quorum could return a value from before a delete.
@@ -221,13 +221,13 @@ impl CopyCensus<'_> {
         let name = shown(key);
         let old = self.world.topology.ring().owners(key.token());
         let new = next.owners(key.token());
-        let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed.contains(node)).is_none();
+        let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed().contains(node)).is_none();
 
         // Writes go to both rings during the first three epochs of a change.
         let into_change = epoch.0.checked_sub(self.world.topology.first_epoch().0);
         if matches!(into_change, Some(0..3)) {
             for (which, owners) in [("old", old), ("new", new)] {
-                if let Some((having, wanted)) = shortfall(level, owners, |node| write.confirmed.contains(node)) {
+                if let Some((having, wanted)) = shortfall(level, owners, |node| write.confirmed().contains(node)) {
                     let subject = format!("version {version} of {name} was acknowledged");
                     let found = format!("it confirmed by {having} of the {which} replicas");
                     return Some(violation("MOVE-1", subject, found, wanted));
@@ -275,13 +275,13 @@ impl CopyCensus<'_> {
                 return None;
             }
 
-            let may_hold = |id: &NodeId| write.confirmed.contains(*id) || world.topology.is_replica(*id, key.token());
+            let may_hold = |id: &NodeId| write.confirmed().contains(*id) || world.topology.is_replica(*id, key.token());
             if self.unreadable.iter().any(may_hold) {
                 unseen += 1;
             } else if self.acks.is_destroyed(key, write) {
                 destroyed += 1;
             } else {
-                let holders = world.labels_of(write.confirmed.as_slice()).join(" ");
+                let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
                 let subject = format!("the newest copy of {}", shown(key));
                 let expected = format!("the acknowledged version {version} (it was on {holders})");
                 return Some(violation("KV-1", subject, shown_version(newest), expected));

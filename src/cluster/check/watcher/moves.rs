@@ -108,7 +108,7 @@ impl Watcher {
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
             let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else { continue };
-            let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
+            let had = |node| write.confirmed().contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
                 has_version(world, node, &key, version)
@@ -153,7 +153,7 @@ impl Watcher {
                 || acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
-            let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
+            let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
             let holds = |node| world.sound_replica(node).is_some() && has_version(world, node, key, copy.version);
             // Owners end a TTL at different times, so some may have purged the value before this node has. And
             // damage can bring an old copy back to a former owner, long after the owners have purged its tombstone.
@@ -167,10 +167,10 @@ impl Watcher {
         }
 
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
-        let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed.is_empty())?;
+        let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed().is_empty())?;
         let version = acks.due(key)?;
         let holds =
-            |node| has_version(world, node, key, version) || (world.is_down(node) && write.confirmed.contains(node));
+            |node| has_version(world, node, key, version) || (world.is_down(node) && write.confirmed().contains(node));
         let copy = QuorumClaim { version, level: Level::One, ..copy };
         self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
     }

@@ -513,7 +513,7 @@ fn aborted_joiner_is_not_holder() {
     cluster.kill("joiner").unwrap();
     cluster.advance(Time(3_000_000));
     let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
-    assert!(cluster.world.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
+    assert!(cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)), "{:?}", write.confirmed());
 }
 
 #[test]
