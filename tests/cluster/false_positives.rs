@@ -216,3 +216,9 @@ fn change_may_need_a_wiped_replica() {
     let outcome = play(&SeedPlan::draw(3_478, Profile::Transactions, None, 1_000));
     assert_eq!((outcome.violation, outcome.is_stranded), (None, true));
 }
+
+/// A power loss has left the only copy of a write on a node that is still joining.
+#[test]
+fn copy_on_a_joiner_counts() {
+    assert_eq!(play(&SeedPlan::draw(507, Profile::Default, None, 1_000)).violation, None);
+}

@@ -1,7 +1,7 @@
 //! Checks a store against its own log (invariants WAL-3, CACHE-1 and STAT-1).
 //!
 //! The log is replayed in the plainest way, with maps and lists and without the code that opens a store. The result is
-//! compared with the table, its counts and the cache. This blocks the store, and needs twice the memory of its keys.
+//! compared with the table, its counts and the cache. This blocks the store, and needs about as much memory as its table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,6 +27,7 @@ impl Store {
         self.log.write()?;
         let mut log = NaiveReplay::default();
         self.log.scan(&mut |at, record| log.apply(at, record.epoch, record.body))?;
+        log.apply_waiting();
 
         let mut differences = Vec::new();
         let report = &mut |sentence: String| {
@@ -49,6 +50,8 @@ impl Store {
 #[derive(Default)]
 struct NaiveReplay {
     entries: BTreeMap<Key, Slot>,
+    /// The writes that are not in `entries` yet. A large map takes them much faster in the order of their tokens.
+    waiting: Vec<(Key, Slot)>,
     /// The bytes of replaced and discarded entries, by segment.
     hidden: BTreeMap<u32, u64>,
     /// Pairs of an earlier and a later record with the same key and version.
@@ -77,27 +80,21 @@ impl NaiveReplay {
 
         match body {
             RecordBody::Version { key, entry } => {
-                match self.entries.get(&key) {
-                    Some(old) if old.version > entry.version => {
-                        add_bytes(&mut self.hidden, at);
-                        return;
-                    }
-                    Some(old) if old.version == entry.version => self.ties.push((old.at, at)),
-                    _ => {}
-                }
-                if let Some(old) = self.entries.insert(key, Slot::new(&entry, at, CacheIndex::NONE)) {
-                    add_bytes(&mut self.hidden, old.at);
+                self.waiting.push((key, Slot::new(&entry, at, CacheIndex::NONE)));
+                if self.waiting.len() == MAX_WAITING {
+                    self.apply_waiting();
                 }
             }
             RecordBody::Discard { ranges, upto } => {
-                let is_inside = |key: &Key| ranges.iter().any(|range| range.contains(key.token()));
+                self.apply_waiting();
                 let stays = |key: &Key| {
                     upto == Version::MAX && key.is_ballot() && ranges.contains(&TokenRange::single(key.token()))
                 };
-                let discarded =
-                    self.entries.extract_if(.., |key, slot| slot.version <= upto && is_inside(key) && !stays(key));
-                for (_, slot) in discarded {
-                    add_bytes(&mut self.hidden, slot.at);
+                for range in &ranges {
+                    let keys = Key::all_in(*range);
+                    for (_, slot) in self.entries.extract_if(keys, |key, slot| slot.version <= upto && !stays(key)) {
+                        add_bytes(&mut self.hidden, slot.at);
+                    }
                 }
                 if upto == Version::MAX {
                     self.floors.extend(ranges.iter().map(|range| (*range, None)));
@@ -114,6 +111,22 @@ impl NaiveReplay {
             RecordBody::Boot { boot } => self.latest.boot = boot,
             RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
             RecordBody::Incarnation { incarnation } => self.latest.incarnation = incarnation,
+        }
+    }
+
+    fn apply_waiting(&mut self) {
+        self.waiting.sort_unstable_by_key(|(key, slot)| (key.token(), slot.at));
+        for (key, new) in self.waiting.drain(..) {
+            let old = self.entries.entry(key).or_insert(new);
+            if old.version > new.version {
+                add_bytes(&mut self.hidden, new.at);
+            } else if old.at != new.at {
+                if old.version == new.version {
+                    self.ties.push((old.at, new.at));
+                }
+                add_bytes(&mut self.hidden, old.at);
+                *old = new;
+            }
         }
     }
 
@@ -156,16 +169,18 @@ impl StoreCheck<'_> {
     }
 
     fn entries(&self, report: &mut dyn FnMut(String)) {
-        let table: BTreeMap<&Key, Slot> = self.slots().collect();
+        let mut found = 0;
         for (key, logged) in &self.log.entries {
             let name = key.bytes().escape_ascii();
-            match table.get(key) {
+            let held = self.shards[self.store.table.index(key.token())].get(key);
+            found += usize::from(held.is_some());
+            match held {
                 None => report(format!(
                     "WAL-3 {name} in the table: found no version, expected {} as in the log",
                     logged.version
                 )),
                 // The log knows nothing of the cache, so the index is left out of the comparison.
-                Some(&slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
+                Some(slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
                 Some(slot) => {
                     let how =
                         if slot.version == logged.version { "another location or expiry" } else { "another version" };
@@ -177,7 +192,11 @@ impl StoreCheck<'_> {
             }
         }
 
-        for key in table.keys().filter(|key| !self.log.entries.contains_key(key)) {
+        if found == self.slots().count() {
+            return;
+        }
+        let keys = self.slots().map(|(key, _)| key);
+        for key in BTreeSet::from_iter(keys.filter(|key| !self.log.entries.contains_key(key))) {
             report(format!(
                 "WAL-3 {} in the table: found an entry, expected none as in the log",
                 key.bytes().escape_ascii()
@@ -317,3 +336,5 @@ impl StoreCheck<'_> {
 
 /// Without a limit, a store that differs everywhere would fill the memory with sentences.
 const MAX_DIFFERENCES: usize = 100;
+/// So many writes take 12 MB.
+const MAX_WAITING: usize = 1 << 17;

@@ -19,7 +19,10 @@ use crate::types::{Key, Level, NodeId, Version};
 struct CopyCensus<'a> {
     world: &'a World,
     acks: &'a AckHistory,
-    held: BTreeMap<Key, Vec<(NodeId, Version)>>,
+    /// The copies on nodes that are not, or not yet, replicas of their key. The others are looked up when they are needed.
+    elsewhere: BTreeMap<Key, Vec<(NodeId, Version)>>,
+    /// The number of all copies.
+    total: u64,
     /// The nodes that are down, or whose log has failed. They may hold anything.
     unreadable: BTreeSet<NodeId>,
 }
@@ -30,16 +33,16 @@ impl StateCheck<'_> {
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
         let unreadable = world.nodes.keys().copied().filter(|id| !world.is_readable(*id)).collect();
-        let mut census = CopyCensus { world, acks, held: BTreeMap::new(), unreadable };
+        let mut census = CopyCensus { world, acks, elsewhere: BTreeMap::new(), total: 0, unreadable };
 
         // KV-4 covers the values that reads have returned, and those that are stored.
-        let mut values = acks.reads;
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
+        let mut repaired = BTreeSet::new();
         for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
             let cleared_before = process.replica().topology().record().cleared_before;
             let read = world.each_version(id, &mut |key, entry| {
-                values += 1;
+                census.total += 1;
                 let copy = || format!("{label}: holds version {} of {}", entry.version, shown(&key));
                 if failed_puts.contains(&entry.version) {
                     failed.push(violation("KV-6", copy(), "a copy of a failed put", "none"));
@@ -51,7 +54,12 @@ impl StateCheck<'_> {
                 if !acks.is_written(&key, &entry, world.latest_clock()) {
                     unwritten.push(violation("KV-4", copy(), UNWRITTEN_ENTRY, WRITTEN_ENTRY));
                 }
-                census.held.entry(key).or_default().push((id, entry.version));
+                if self.must_be_equal(&key) {
+                    repaired.insert(key.clone());
+                }
+                if !world.topology.replicas(key.token()).contains(id) {
+                    census.elsewhere.entry(key).or_default().push((id, entry.version));
+                }
             });
             if let Err(error) = read {
                 let subject = format!("{label}: reads its keys");
@@ -64,14 +72,20 @@ impl StateCheck<'_> {
         }
 
         let record = world.topology.record();
-        let live = || acks.live(world.latest_clock());
+        // The keys are sorted once for all checks.
+        let histories = Vec::from_iter(acks.keys());
+        let acked = || histories.iter().filter_map(|(key, history)| Some((*key, history.acked.as_ref()?)));
+        let now = world.latest_clock();
+        let live = || {
+            let live = histories.iter().filter(|(_, history)| !history.may_be_gone(now));
+            live.filter_map(|(key, history)| Some((*key, history.acked.as_ref()?)))
+        };
         if self.ring_change.is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
-            let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
+            let deletes = acked().filter(|(key, write)| census.is_lasting_delete(key, write));
             report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
-            let repaired = census.held.keys().filter(|key| self.must_be_equal(key));
-            report.add_each("REP-2", repaired.map(|key| census.check_equal(key)));
+            report.add_each("REP-2", repaired.iter().map(|key| census.check_equal(key)));
         } else if let Some((stage, members)) = &record.change
             && record.dead.is_empty()
         {
@@ -82,8 +96,8 @@ impl StateCheck<'_> {
             report.add_each("MOVE-1 to MOVE-3", results);
         }
 
-        census.check_acknowledged(report);
-        report.add("KV-4", if world.is_served { 0 } else { values }, unwritten);
+        census.check_acknowledged(acked(), report);
+        report.add("KV-4", if world.is_served { 0 } else { acks.reads + census.total }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
 
@@ -100,12 +114,14 @@ impl StateCheck<'_> {
 }
 
 impl CopyCensus<'_> {
-    fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> + Clone {
-        self.held.get(key).into_iter().flatten().copied()
+    /// Returns the copies of a key: first those on its replicas.
+    fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> {
+        let owned = self.readable(key).filter_map(|node| Some((node, self.version(node, key)?)));
+        owned.chain(self.elsewhere.get(key).into_iter().flatten().copied())
     }
 
     fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
-        self.copies(key).find_map(|(holder, version)| (holder == node).then_some(version))
+        if self.unreadable.contains(&node) { None } else { self.world.version_at(node, key) }
     }
 
     /// Returns the replicas of a key that can be read.
@@ -121,11 +137,10 @@ impl CopyCensus<'_> {
             |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < world.topology.epoch();
 
         let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
-        let copies = self.held.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
-        let results = copies.map(|(key, id)| {
-            if world.topology.is_replica(id, key.token()) {
-                None
-            } else if world.process(id).is_some_and(|process| is_behind(process.replica())) {
+        let copies = self.elsewhere.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
+        let orphans = copies.filter(|(key, id)| !world.topology.is_replica(*id, key.token()));
+        let violations = orphans.filter_map(|(key, id)| {
+            if world.process(id).is_some_and(|process| is_behind(process.replica())) {
                 *pending.entry(id).or_default() += 1;
                 None
             } else {
@@ -134,7 +149,7 @@ impl CopyCensus<'_> {
                 Some(violation("MOVE-6", subject, "a copy that it does not own", format!("copies only on {replicas}")))
             }
         });
-        report.add_each("MOVE-6 (no orphans)", results);
+        report.add("MOVE-6 (no orphans)", self.total, violations);
 
         for (id, keys) in pending {
             let noun = if keys == 1 { "key" } else { "keys" };
@@ -262,16 +277,21 @@ impl CopyCensus<'_> {
     }
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
-    fn check_acknowledged(&self, report: &mut CheckReport) {
+    fn check_acknowledged<'a>(
+        &self,
+        writes: impl Iterator<Item = (&'a Key, &'a AckedWrite)>,
+        report: &mut CheckReport,
+    ) {
         let world = self.world;
         let mut unseen = 0_u64;
         let mut destroyed = 0_u64;
-        let results = self.acks.acked().map(|(key, write)| {
+        let results = writes.map(|(key, write)| {
             let version = write.version;
-            let newest = self.copies(key).map(|(_, version)| version).max();
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
             let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
-            if newest >= Some(version) || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock())) {
+            if self.copies(key).any(|(_, held)| held >= version)
+                || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock()))
+            {
                 return None;
             }
 
@@ -281,6 +301,7 @@ impl CopyCensus<'_> {
             } else if self.acks.is_destroyed(key, write) {
                 destroyed += 1;
             } else {
+                let newest = self.copies(key).map(|(_, version)| version).max();
                 let holders = world.labels_of(write.confirmed().as_slice()).join(" ");
                 let subject = format!("the newest copy of {}", shown(key));
                 let expected = format!("the acknowledged version {version} (it was on {holders})");
