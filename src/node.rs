@@ -40,7 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
-pub use merged_scan::{MergedScan, list_page};
+pub use merged_scan::{MergedScan, hide_cleared, list_page};
 pub use outage::NodeOutage;
 pub use replica::{Durability, Replica, Staged};
 pub use transactions::SWEEP_EVERY;

@@ -18,7 +18,7 @@ use super::Cluster;
 use super::world::World;
 use super::world::observation::{ChangeKind, Observation, Sink};
 use crate::api::movement::MoveTracker;
-use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport};
+use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport, StoredKeys};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
@@ -267,8 +267,8 @@ impl Cluster {
             }
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let lost = self.retire(&change.nodes(), is_forced);
-                let mut report = move_report(&self.world, tracker, &moved, &lost, change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
+                let (mut report, stored) = move_report(&self.world, tracker, &moved, &lost, change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report, stored: &stored });
                 for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
@@ -279,8 +279,8 @@ impl Cluster {
                 return;
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let report = move_report(&self.world, tracker, &moved, &[], change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
+                let (report, stored) = move_report(&self.world, tracker, &moved, &[], change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report, stored: &stored });
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
@@ -334,17 +334,19 @@ pub(super) fn track(world: &World, change: &Change) -> Option<MoveTracker> {
     MoveTracker::open(&world.topology, change, &world.stored_keys())
 }
 
+/// Returns the report of a complete join or removal, and the keys that the cluster has now.
 pub(super) fn move_report(
     world: &World,
     tracker: &MoveTracker,
     moved: &TransferStats,
     lost: &[Key],
     started: Time,
-) -> RingChangeReport {
+) -> (RingChangeReport, StoredKeys) {
+    let stored = world.stored_keys();
     let pairs = PairReport::all(moved, |node| world.label(node));
-    let mut report = tracker.report(&world.topology, pairs, lost, &world.stored_keys(), world.now.since(started));
+    let mut report = tracker.report(&world.topology, pairs, lost, &stored, world.now.since(started));
     report.notes.extend(world.dir.directory.take_notes());
-    report
+    (report, stored)
 }
 
 #[cfg(test)]

@@ -124,11 +124,16 @@ pub fn list_page(
     now: Time,
 ) -> (Vec<KeyListing>, bool) {
     let (mut page, has_more) = store.list(&[range], after, limit, now);
+    hide_cleared(&mut page, topology);
+    (page, has_more)
+}
+
+/// Marks the keys that `topology` has cleared as not visible.
+pub fn hide_cleared(listing: &mut [KeyListing], topology: &Topology) {
     let cleared_before = topology.record().cleared_before;
-    for listed in &mut page {
+    for listed in listing {
         listed.visible &= listed.version > cleared_before;
     }
-    (page, has_more)
 }
 
 #[cfg(test)]

@@ -134,6 +134,13 @@ pub struct KeyListing {
     pub has_intent: bool,
 }
 
+impl KeyListing {
+    fn of(key: Key, slot: Slot, now: Time) -> KeyListing {
+        let Slot { version, expires, has_intent, .. } = slot;
+        KeyListing { key, version, visible: !slot.is_dead(now), expires: expires.is_some(), has_intent }
+    }
+}
+
 /// The storage of one node. It is thread-safe. A method locks one shard at a time, unless it says otherwise.
 #[derive(Debug)]
 pub struct Store {

@@ -251,5 +251,6 @@ fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeRep
     cluster.world.remove_former_members(&mut cluster.observers);
 
     let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
-    Ok(move_report(&cluster.world, &tracker, &TransferStats::default(), &[], cluster.world.now))
+    let (report, _) = move_report(&cluster.world, &tracker, &TransferStats::default(), &[], cluster.world.now);
+    Ok(report)
 }

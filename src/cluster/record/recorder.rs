@@ -26,7 +26,7 @@ use crate::api::recording::{
     TimedEvent, Transcript, content_id,
 };
 use crate::api::stats::OpStatus;
-use crate::api::{Error, OpReport, RingChangeReport, WriteSummary};
+use crate::api::{Error, OpReport, RingChangeReport, StoredKeys, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
@@ -158,7 +158,7 @@ impl Recorder {
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, "heal", "restarts");
             }
-            Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
+            Observation::Moved { tracker, report, stored } => self.on_moved(world, tracker, report, stored),
             Observation::ChangeEnded { kind: ChangeKind::Clear(_), .. } => {
                 self.sampler.reset(&world.stored_keys().keys);
                 self.is_state_stale = true;
@@ -198,11 +198,10 @@ impl Recorder {
         }
     }
 
-    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
-        let stored = world.stored_keys();
+    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport, stored: &StoredKeys) {
         // A removal by force may have lost keys.
         self.sampler.reset(&stored.keys);
-        if let Some(movement) = Movement::of(tracker, report, &stored, world.topology.record().copies) {
+        if let Some(movement) = Movement::of(tracker, report, stored, world.topology.record().copies) {
             self.marks.push(RecordedEvent::Moved { id: content_id(&movement), movement: Arc::new(movement) });
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::World;
 use crate::api::{Error, Placement, StoredKeys};
-use crate::node::{MergedScan, list_page};
+use crate::node::{MergedScan, hide_cleared, list_page};
 use crate::protocol::transaction::is_committed;
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
@@ -94,17 +94,27 @@ impl World {
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
     pub(crate) fn stored_keys(&self) -> StoredKeys {
-        let mut listings = Vec::new();
-        let mut copies = BTreeMap::new();
-        for &id in self.nodes.keys() {
-            let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
-            copies.insert(id, listing.iter().filter(|listed| listed.visible).count() as u64);
-            listings.push(listing);
-        }
+        let mut stored = StoredKeys { keys: Vec::new(), copies: self.nodes.keys().map(|id| (*id, 0)).collect() };
+        let stores = Vec::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
+        // All stores have the same shards. The listings of one shard fit into the processor's cache.
+        for range in stores.iter().take(1).flat_map(|(_, store)| store.shard_ranges()) {
+            let mut listings = Vec::new();
+            for (id, store) in &stores {
+                let mut listing = store.list_unsorted(range, self.now);
+                hide_cleared(&mut listing, &self.topology);
+                *stored.copies.entry(*id).or_default() += listing.iter().filter(|listed| listed.visible).count() as u64;
+                listings.append(&mut listing);
+            }
 
-        // Tombstones are dropped only after the merge, so that one hides the older values on other nodes.
-        let visible = MergedScan::of_pages(listings).filter(|newest| self.has_value(newest));
-        StoredKeys { keys: visible.map(|newest| newest.key).collect(), copies }
+            // Tombstones are dropped only now, so that one hides the older values on other nodes.
+            listings.sort_unstable_by_key(|listed| listed.key.token());
+            for same_token in listings.chunk_by_mut(|one, other| one.key.token() == other.key.token()) {
+                same_token.sort_unstable();
+            }
+            let newest = listings.chunk_by(|one, other| one.key == other.key).filter_map(<[_]>::last);
+            stored.keys.extend(newest.filter(|listed| self.has_value(listed)).map(|listed| listed.key.clone()));
+        }
+        stored
     }
 
     /// Returns true if the key has a value, given its newest listing. The intent of a committed transaction counts.

@@ -11,7 +11,7 @@ use super::clients::PendingClient;
 use super::event::SimEvent;
 use super::trap::Trap;
 use crate::api::movement::MoveTracker;
-use crate::api::{DiskCorruption, Error, OpReport, RingChangeReport};
+use crate::api::{DiskCorruption, Error, OpReport, RingChangeReport, StoredKeys};
 use crate::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use crate::protocol::agent::LeaderTask;
 use crate::protocol::envelope::{Envelope, OperationId};
@@ -115,8 +115,8 @@ pub(crate) enum Observation<'a> {
     ChangeTakenOver { leader: NodeId, from: NodeId },
     /// A change has completed or aborted.
     ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
-    /// A join or a removal is complete, and has its report.
-    Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
+    /// A join or a removal is complete, and has its report. `stored` has the keys after it.
+    Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport, stored: &'a StoredKeys },
 }
 
 /// The reason why a message is lost.

@@ -16,14 +16,23 @@ impl Store {
     /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden keys.
     pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
         let (page, more) = self.table.page_where(ranges, after, limit, |key| !key.is_hidden());
-        let listing = |(key, slot): (Key, Slot)| KeyListing {
-            key,
-            version: slot.version,
-            visible: !slot.is_dead(now),
-            expires: slot.expires.is_some(),
-            has_intent: slot.has_intent,
-        };
-        (page.into_iter().map(listing).collect(), more)
+        (page.into_iter().map(|(key, slot)| KeyListing::of(key, slot, now)).collect(), more)
+    }
+
+    /// Like [`Store::list`], for all keys in `range` and in no order. It reads each shard from start to end, which is
+    /// several times faster than in the order of the keys.
+    pub fn list_unsorted(&self, range: TokenRange, now: Time) -> Vec<KeyListing> {
+        let mut listing = Vec::new();
+        for (shard, part) in self.table.lock_parts(range) {
+            let keys = shard.current_within(part).filter(|(key, _)| !key.is_hidden());
+            listing.extend(keys.map(|(key, slot)| KeyListing::of(key.clone(), slot, now)));
+        }
+        listing
+    }
+
+    /// Returns the tokens of each shard, ascending.
+    pub fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
+        self.table.parts(TokenRange::ALL).map(|(_, range)| range)
     }
 
     /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the cache.
