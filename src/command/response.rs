@@ -100,7 +100,8 @@ pub enum Response {
     /// `step`
     Stepped { events: Vec<EventReport>, now: Time },
     /// `back`, or `goto` into the past, with the undone commands as they were typed
-    WentBack { undone: Vec<String>, now: Time },
+    /// After them, `unlogged` more were undone, whose text was not kept.
+    WentBack { undone: Vec<String>, unlogged: usize, now: Time },
     /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended

@@ -78,6 +78,7 @@ impl SimSession {
         text: String,
         out: &mut Printer,
     ) -> Result<Response, CommandError> {
+        let unlogged = self.undo.unlogged();
         let cluster = &mut self.cluster;
         let bar = &mut |milestone| out.bar(milestone);
         let undone = match parsed.command {
@@ -94,7 +95,7 @@ impl SimSession {
         self.script.push(&text);
         // The rewind has cut the transcript, and with it the record of this command.
         self.record_command(&text);
-        Ok(Response::WentBack { undone, now: self.cluster.now() })
+        Ok(Response::WentBack { undone, unlogged, now: self.cluster.now() })
     }
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
@@ -103,7 +104,13 @@ impl SimSession {
         let is_for_script =
             !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
         let before = self.cluster.event_hash();
+        let was_complete = self.undo.unlogged() == 0;
         let answer = self.undo.execute(&mut self.cluster, text, command, &mut |at| out.progress(at, Response::Loaded));
+        if was_complete && let Some(reach) = self.undo.reach() {
+            out.note(&format!(
+                "note: {reach}. From now on back is refused, and goto reaches only that time or earlier."
+            ));
+        }
 
         // A command that failed stays in the script, unless it was refused without any effect.
         let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
@@ -323,7 +330,14 @@ impl ReplayScript {
         ReplayScript { checkpoint: lines.len(), lines, caveats, ..ReplayScript::default() }
     }
 
+    fn is_full(&self) -> bool {
+        self.lines.len() >= MAX_SCRIPT_MIB << 20
+    }
+
     fn push(&mut self, line: &str) {
+        if self.is_full() {
+            return;
+        }
         self.lines.push_str(line);
         if self.is_lesson_typing {
             self.lines.push_str(TYPED_BY_LESSON);
@@ -333,9 +347,12 @@ impl ReplayScript {
 
     /// Returns the script and its caveats.
     fn finish(&self, event_hash: u64) -> (String, Vec<String>) {
-        let notes: String = self.caveats.iter().map(|note| format!("# note: {note}\n")).collect();
-        let script = format!("{}{notes}# event hash {event_hash:016x}\n", self.lines);
-        (script, self.caveats.iter().cloned().collect())
+        let mut caveats = Vec::from_iter(self.caveats.iter().cloned());
+        if self.is_full() {
+            caveats.push(format!("the script ends after the first {MAX_SCRIPT_MIB} MiB of commands"));
+        }
+        let notes: String = caveats.iter().map(|note| format!("# note: {note}\n")).collect();
+        (format!("{}{notes}# event hash {event_hash:016x}\n", self.lines), caveats)
     }
 }
 
@@ -347,6 +364,8 @@ fn cut(text: &str) -> String {
     }
 }
 
+/// A script takes no more commands once it is this large.
+const MAX_SCRIPT_MIB: usize = 16;
 /// The limit of one recorded command or answer: enough for a table of a hundred nodes.
 const MAX_RECORDED_BYTES: usize = 12_000;
 /// The end of the lines in a script that the student did not type. Marking skips them.

@@ -8,8 +8,8 @@
 //! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the
 //! session goes on with the old cluster and the old files.
 //!
-//! A file that was loaded is read again, so it must not change. The commands stay in memory with their values until the
-//! session ends.
+//! A file that was loaded is read again, so it must not change. The commands stay in memory with their values, up to
+//! a limit. A replay needs every command from the start, so after that limit only the moments before it can be reached.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::CtrlC;
 use crate::api::Fault;
 use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
-use crate::command::numbers::duration_literal;
+use crate::command::numbers::{counted, duration_literal};
 use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
@@ -38,10 +38,21 @@ pub struct UndoLog {
     /// The error of a rewrite that was neither committed nor rolled back. The next start may discard later writes.
     failure: Option<String>,
     pub entries: Vec<UndoEntry>,
+    /// The memory that the entries take.
+    bytes: usize,
+    /// The commands after the entries, for which there was no room.
+    unlogged: Option<UnloggedCommands>,
     /// The number of entries that a lesson has played. They cannot be undone.
     pub checkpoint: usize,
     /// The flag that stops a replay.
     pub interrupt: CtrlC,
+}
+
+#[derive(Clone, Copy)]
+struct UnloggedCommands {
+    count: usize,
+    /// The start of the first.
+    since: Time,
 }
 
 /// A command that changed something.
@@ -67,6 +78,11 @@ impl UndoEntry {
         let hash = cluster.event_hash();
         let position = cluster.transcript_position();
         UndoEntry { text: text.to_owned(), command, file: None, stop: None, began, hash, position }
+    }
+
+    /// Returns the memory that it takes. Its command holds the words of its text once more.
+    fn bytes(&self) -> usize {
+        size_of::<UndoEntry>() + 2 * self.text.len()
     }
 
     /// Returns the reason why the file that it loaded cannot be loaded again.
@@ -122,7 +138,7 @@ impl UndoLog {
         let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
         // A command that failed may still have played events. Without them the replay would take another course.
         if answer.is_ok() || cluster.now() != began || entry.hash != hash_before {
-            self.entries.push(entry);
+            self.log(entry);
         }
         answer
     }
@@ -133,11 +149,38 @@ impl UndoLog {
         cluster.advance(Time(0));
         cluster.begin_command(None);
         let command = Command::Advance { duration: cluster.now().since(began) };
-        self.entries.push(UndoEntry::new(cluster, text, command, began));
+        self.log(UndoEntry::new(cluster, text, command, began));
+    }
+
+    fn log(&mut self, entry: UndoEntry) {
+        if self.bytes < MAX_LOG_BYTES {
+            self.bytes += entry.bytes();
+            self.entries.push(entry);
+        } else {
+            self.unlogged.get_or_insert(UnloggedCommands { count: 0, since: entry.began }).count += 1;
+        }
+    }
+
+    /// Returns the number of commands for which the log had no room.
+    pub fn unlogged(&self) -> usize {
+        self.unlogged.map_or(0, |unlogged| unlogged.count)
+    }
+
+    /// Says how far the log reaches, if it is full.
+    pub fn reach(&self) -> Option<String> {
+        let commands = counted(self.entries.len() as u64, "command");
+        let end = duration_literal(self.unlogged?.since);
+        Some(format!("only the first {commands} of this session are kept, which end at {end}"))
+    }
+
+    /// Refuses a full log.
+    pub fn check_complete(&self) -> Result<(), CommandError> {
+        self.reach().map_or(Ok(()), |why| Err(cannot_undo(&why, "use goto with that time, or with an earlier one")))
     }
 
     /// Undoes the last `count` commands that were not reads, and everything after them.
     pub fn back(&mut self, cluster: &mut Cluster, count: usize, progress: ProgressFn<'_>) -> Undone {
+        self.check_complete()?;
         let entries = self.entries.iter().enumerate().skip(self.checkpoint);
         let changes: Vec<usize> = entries.filter(|(_, entry)| !is_read(&entry.command)).map(|(at, _)| at).collect();
         let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
@@ -147,6 +190,9 @@ impl UndoLog {
 
     /// Goes back to a past `time`. The command that was running then is stopped there.
     pub fn go_to(&mut self, cluster: &mut Cluster, time: Time, progress: ProgressFn<'_>) -> Undone {
+        if self.unlogged.is_some_and(|unlogged| unlogged.since < time) {
+            self.check_complete()?;
+        }
         let count = self.entries.partition_point(|entry| entry.began < time);
         if self.checkpoint > 0 && count <= self.checkpoint {
             return Err(cannot_undo("the lesson's own commands cannot be undone", "type again to start over"));
@@ -184,6 +230,7 @@ impl UndoLog {
     /// A stopped command would not stop at the same place there. If it wrote nothing, it becomes an `advance` of the time
     /// that it took. Otherwise the session is refused.
     pub fn commands(&self, now: Time) -> Result<(ClusterConfig, Vec<(String, Command)>), CommandError> {
+        self.check_complete()?;
         if let Some(why) = self.entries.iter().find_map(UndoEntry::changed_file) {
             return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
         }
@@ -219,6 +266,8 @@ impl UndoLog {
         *cluster = replayed;
 
         let undone = self.entries.split_off(count).into_iter();
+        self.bytes = self.entries.iter().map(UndoEntry::bytes).sum();
+        self.unlogged = None;
         if let (Some(last), Some(time)) = (self.entries.last_mut(), until) {
             // A later replay has to stop this command at the same time, and then finds the present hash.
             last.stop = Some(ReplayPoint::Time(time));
@@ -403,6 +452,8 @@ fn hash_of(path: &Path) -> Option<u64> {
     Some(hash.digest())
 }
 
+/// The limit of the entries: a few hundred thousand short commands.
+const MAX_LOG_BYTES: usize = 64 << 20;
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The bytes of a snapshot that stay in memory. Data that a person has typed fits, and needs no room on a disk.
 const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;

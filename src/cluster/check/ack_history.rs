@@ -30,6 +30,8 @@ pub(in crate::cluster) struct AckHistory {
     keys: HashMap<Key, Box<KeyHistory>, ByToken<0>>,
     /// The [`hash`] of every entry that was written.
     written: HashSet<u64, ByToken<0>>,
+    /// True if `written` is no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
+    pub forgets_entries: bool,
     holders: SharedHolders,
     /// The number of reads checked.
     pub reads: u64,
@@ -231,6 +233,12 @@ impl KeyHistory {
     }
 }
 
+/// Replaces the versions, each with the point from which it may be gone, by one pair that excuses all of them.
+fn summarize<T: Ord + Copy>(versions: &mut Vec<(Version, T)>) {
+    let widest = versions.drain(..).reduce(|(one, from), (other, other_from)| (one.max(other), from.min(other_from)));
+    versions.extend(widest);
+}
+
 /// Hashes a key with the version, value and expiry of an entry.
 fn hash(key: &Key, entry: &Entry) -> u64 {
     let Version { time, coordinator, counter } = entry.version;
@@ -254,18 +262,25 @@ impl AckHistory {
             (Some(_), _) => {}
         }
 
-        // The rest grows with every write, so it is left out if memory is limited.
-        if self.sweeps_at.is_some() {
+        if !self.forgets_entries && !self.written.insert(hash(key, entry)) {
             return;
         }
-        if self.written.insert(hash(key, entry)) {
-            if let Some(expires) = entry.expires {
-                history.special_mut().expiring.push((entry.version, expires));
-            }
-            if entry.id() < entry.version {
-                history.special_mut().rewritten.push((entry.version, entry.id()));
-                history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
-            }
+        if let Some(expires) = entry.expires {
+            history.special_mut().expiring.push((entry.version, expires));
+        }
+        if entry.id() < entry.version {
+            history.special_mut().rewritten.push((entry.version, entry.id()));
+            history.clear_rewritten(self.cleared_before.unwrap_or(Version::ZERO));
+        }
+
+        if self.forgets_entries
+            && let Some(special) = &mut history.special
+        {
+            summarize(&mut special.expiring);
+            summarize(&mut special.rewritten);
+        }
+        if self.written.len() > self.keys.len() + MAX_OVERWRITES {
+            self.forget_entries();
         }
     }
 
@@ -396,6 +411,11 @@ impl AckHistory {
     /// Makes memory grow only with the keys that have a value, not with the writes. This turns KV-4 off.
     pub fn limit_memory(&mut self) {
         self.sweeps_at = Some(MIN_SWEEP_KEYS);
+        self.forget_entries();
+    }
+
+    fn forget_entries(&mut self) {
+        self.forgets_entries = true;
         self.written = HashSet::default();
     }
 
@@ -457,7 +477,7 @@ impl AckHistory {
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
         let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
         let special = || self.get(key)?.special.as_ref();
-        self.sweeps_at.is_some()
+        self.forgets_entries
             || self.written.contains(&hash(key, entry))
             // A ballot is a tombstone, and no client writes it.
             || (entry.value.is_none()
@@ -501,6 +521,8 @@ impl AckHistory {
     }
 }
 
+/// The hashes of this many overwritten entries take about 20 MB.
+const MAX_OVERWRITES: usize = 1_500_000;
 /// Fewer keys are not worth a sweep.
 const MIN_SWEEP_KEYS: usize = 4_096;
 /// The most violations of one kind that are kept. More would say nothing new.

@@ -128,7 +128,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Healed(report) => json!({ "ended": faults(&report.ended), "lost": list(&report.lost, lost_write) }),
         Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
         Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
-        Response::WentBack { undone, now } => json!({ "undone": undone, "virtual_us": now }),
+        Response::WentBack { undone, unlogged, now } => went_back(undone, *unlogged, *now),
         Response::ClientsStarted { options, until } => json!({
             "done": false, "clients": options.clients, "reads": options.reads,
             "level": options.level.map(Level::name), "until_us": until,
@@ -485,6 +485,11 @@ fn fault(report: &FaultReport) -> Value {
 /// Lists faults as the commands that inject them.
 fn faults(faults: &[Fault]) -> Value {
     faults.iter().map(Fault::to_string).collect()
+}
+
+fn went_back(undone: &[String], unlogged: usize, now: Time) -> Value {
+    let more = if unlogged > 0 { json!({ "more": unlogged }) } else { json!({}) };
+    merge([json!({ "undone": undone }), more, json!({ "virtual_us": now })])
 }
 
 fn check(report: &CheckReport) -> Value {

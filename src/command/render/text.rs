@@ -87,7 +87,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             events(out, steps);
             out.line(&virtual_time(*now));
         }
-        Response::WentBack { undone, now } => went_back(out, undone, *now),
+        Response::WentBack { undone, unlogged, now } => went_back(out, undone, *unlogged, *now),
         Response::ClientsStarted { options, until } => clients_started(out, options, *until),
         Response::ClientsEnded(report) => metrics::clients_ended(out, report),
         Response::Clock { now, event_hash } => {
@@ -309,12 +309,14 @@ fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) 
     out.line(&format!("{clients} started: {reads} reads{level}, {end}"));
 }
 
-fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {
+fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize, now: Time) {
     for command in undone.iter().take(MAX_UNDONE) {
         out.row(&format!("undone: {command}"));
     }
-    if undone.len() > MAX_UNDONE {
-        out.dim(&format!("and {}", counted((undone.len() - MAX_UNDONE) as u64, "more command")));
+    let more = undone.len().saturating_sub(MAX_UNDONE) + unlogged;
+    if more > 0 {
+        let start = if undone.is_empty() { "undone:" } else { "and" };
+        out.dim(&format!("{start} {}", counted(more as u64, "more command")));
     }
     out.line(&virtual_time(now));
 }

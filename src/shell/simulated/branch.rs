@@ -23,6 +23,7 @@ impl SimSession {
     ///
     /// Returns a sentence on the dropped part, if there is one. After an error nothing is changed.
     pub fn continue_from(&mut self, commands: usize, time: Time) -> Result<Option<String>, CommandError> {
+        self.undo.check_complete()?;
         let transcript = self.cluster.transcript();
         let is_command = |event: &RecordedEvent| matches!(event, RecordedEvent::Command { .. });
         let positions: Vec<u64> =
@@ -53,6 +54,7 @@ impl SimSession {
     /// Returns to the branch that was left last. The present one goes to the other end of the queue, so none is lost.
     pub fn restore_branch(&mut self) -> Result<(), CommandError> {
         let Some(branch) = self.branches.back() else { return Ok(()) };
+        self.undo.check_complete()?;
         let transcript = self.cluster.transcript();
         let entries = mem::replace(&mut self.undo.entries, branch.entries.clone());
         if let Err(error) = self.undo.rewind(&mut self.cluster, branch.entries.len(), None, &mut |_| Ok(())) {

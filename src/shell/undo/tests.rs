@@ -246,3 +246,23 @@ fn back_keeps_backup_in_data_directory() {
     fs::rename(&backup, elsewhere.path().join("node1.bak")).unwrap();
     assert_eq!(world.back(1), ["put apple 1"]);
 }
+
+#[test]
+fn full_log_reaches_only_its_own_end() {
+    let mut world = World::new();
+    world.run_all(&["put apple red"]);
+    world.undo.bytes = MAX_LOG_BYTES;
+    let end = world.cluster.now();
+    world.run_all(&["put apple green", "put apple blue"]);
+    assert_eq!((world.undo.entries.len(), world.undo.unlogged()), (1, 2));
+
+    let back = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).unwrap_err().to_string();
+    assert!(back.contains(&format!("which end at {}", duration_literal(end))), "{back}");
+    assert!(world.undo.go_to(&mut world.cluster, end.plus(Time(1)), &mut |_| Ok(())).is_err());
+
+    world.go_to(end.0);
+    let Ok(Response::Get { read, .. }) = world.run("get apple") else { panic!("no value") };
+    assert_eq!(read.value.as_deref(), Some(&b"red"[..]));
+    world.run_all(&["put apple black"]);
+    assert_eq!(world.back(1), ["put apple black"]);
+}

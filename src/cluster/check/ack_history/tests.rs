@@ -45,6 +45,27 @@ fn read_of_unwritten_value_is_detected() {
 }
 
 #[test]
+fn overwrites_take_bounded_memory() {
+    let mut acks = AckHistory::default();
+    let mut write = entry(0, Some("1"));
+    for time in 0..=MAX_OVERWRITES as u64 + 1 {
+        assert!(!acks.forgets_entries);
+        write.version.time = Time(time);
+        acks.on_write(&key("a"), &write);
+    }
+    assert_eq!(acks.size(), (1, 0));
+    assert!(acks.is_written(&key("a"), &write, Time(0)), "a forgotten write is no violation");
+
+    for time in [10, 20] {
+        acks.on_write(&key("b"), &Entry { expires: Some(Time(time + 5)), ..entry(time, Some("1")) });
+    }
+    let history = acks.get(&key("b")).unwrap();
+    assert_eq!(history.special.as_ref().unwrap().expiring.len(), 1);
+    let may_be_gone = |time, now| history.may_be_deleted_since(entry(time, None).version, Time(now));
+    assert!(may_be_gone(10, 15) && may_be_gone(20, 25) && !may_be_gone(10, 14) && !may_be_gone(21, 99));
+}
+
+#[test]
 fn newest_ack_determines_copies_due() {
     let mut acks = AckHistory::default();
     let newer = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));

@@ -97,7 +97,7 @@ impl StateCheck<'_> {
         }
 
         census.check_acknowledged(acked(), report);
-        report.add("KV-4", if world.is_served { 0 } else { acks.reads + census.total }, unwritten);
+        report.add("KV-4", if acks.forgets_entries { 0 } else { acks.reads + census.total }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
 
