@@ -341,7 +341,10 @@ impl AckHistory {
 
     /// Notes that an operator has deleted all versions up to `before`.
     pub fn on_cleared(&mut self, before: Version) {
-        self.cleared_before = Some(before);
+        // Every new topology names the last clear, and most name the same as before.
+        if self.cleared_before.replace(before).unwrap_or(Version::ZERO) == before {
+            return;
+        }
         // Each key changes on its own, so the order of the hash map does not matter.
         self.keys.values_mut().for_each(|history| {
             history.acked.take_if(|write| write.version <= before);
