@@ -112,3 +112,34 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::api::RequestOptions;
+    use crate::api::recording::RecordedEvent;
+    use crate::cluster::{Backing, Cluster, ClusterConfig};
+
+    /// All puts belong to one command. The last ones fail, because no quorum is left.
+    #[test]
+    fn long_command_marks_only_sampled_operations() {
+        let config = ClusterConfig { nodes: 3, vnodes: 4, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.start_recording();
+        for number in 0..10_100_u32 {
+            if number == 10_050 {
+                ["node2", "node3"].iter().for_each(|node| cluster.kill(node).unwrap());
+            }
+            assert_eq!(cluster.put(&number.to_le_bytes(), b"1", &RequestOptions::default()).is_ok(), number < 10_050);
+        }
+
+        let recording = cluster.recording("");
+        let events = || recording.events.iter().map(|timed| &timed.event);
+        let has_start = |op: &u64| events().any(|event| matches!(event, RecordedEvent::Start(it) if it.op == *op));
+        let marked = Vec::from_iter(events().flat_map(|event| match event {
+            RecordedEvent::Mark { ops, .. } => ops.as_slice(),
+            _ => &[],
+        }));
+        assert!(marked.len() < 50 && marked.iter().all(|op| has_start(op)), "{marked:?}");
+        assert_eq!(marked.len() as u64 + recording.header.only_counted, 50);
+    }
+}

@@ -56,8 +56,8 @@ pub(in crate::cluster) struct Recorder {
     pending_write: Option<PendingWrite>,
     /// The node whose agent is handling a message or a timer.
     active_agent: Option<NodeId>,
-    /// The number of operations of this command that still count as typed.
-    typed_left: u32,
+    /// The number of operations that this command has started itself.
+    own_operations: u32,
     /// True while a simulated client starts its operation.
     is_client_turn: bool,
     typed: TypedKeys,
@@ -218,7 +218,7 @@ impl Recorder {
     }
 
     pub fn between_commands(&mut self, world: &World) {
-        self.typed_left = TYPED_PER_COMMAND;
+        self.own_operations = 0;
         self.logs.commits_left = COMMITS_PER_COMMAND;
         self.record_untyped_writes(world);
         self.record_state(world, true);
@@ -296,11 +296,15 @@ impl Recorder {
     fn on_start(&mut self, world: &World, OperationId(op): OperationId, client: &PendingClient) {
         let request = &client.request;
         let key = &request.key;
-        let is_typed = !self.is_client_turn && self.typed_left > 0;
+        self.own_operations = self.own_operations.saturating_add((!self.is_client_turn).into());
+        let is_typed = !self.is_client_turn && self.own_operations <= TYPED_PER_COMMAND;
         let replicas = world.topology.replicas(key.token()).as_slice();
-        self.tape.start_operation(op, is_typed);
+        if self.is_client_turn || self.own_operations <= MARKABLE_PER_COMMAND {
+            self.tape.start_operation(op, is_typed);
+        } else {
+            self.tape.offer(GroupId::Operation(op), Sample::Operations);
+        }
         if is_typed {
-            self.typed_left -= 1;
             if let ClientOp::Transaction(transaction) = &request.op {
                 for key in transaction.writes.keys().skip(1).take(TYPED_PER_COMMAND as usize) {
                     self.follow(world, key, world.topology.replicas(key.token()).as_slice());
@@ -309,6 +313,9 @@ impl Recorder {
             self.follow(world, key, replicas);
         } else {
             self.logs.commits_left = 0;
+        }
+        if !self.tape.has_operation(op) {
+            return;
         }
 
         let node = world.shared_label(client.coordinator);
@@ -393,7 +400,7 @@ impl Recorder {
     ) {
         let rank = self.tape.draw(sample);
         // A typed operation is shown anyway, so it gets its mark even if the sample does not take it.
-        if rank.is_none() && !self.tape.is_typed(op) {
+        if (rank.is_none() && !self.tape.is_typed(op)) || !self.tape.has_operation(op) {
             return;
         }
 
@@ -441,5 +448,8 @@ fn operation_of(envelope: &Envelope) -> Option<u64> {
 
 /// The further operations of a `load` or a long `mput` are sampled like those of simulated clients.
 const TYPED_PER_COMMAND: u32 = 16;
+/// Of the further operations of a command only the sample is recorded, and the others cannot be marked. Keeping each for a
+/// while would take a third of the time of a long `load`.
+const MARKABLE_PER_COMMAND: u32 = 10_000;
 /// Enough for the typed operations of a command, on three replicas.
 const COMMITS_PER_COMMAND: u32 = 3 * TYPED_PER_COMMAND;

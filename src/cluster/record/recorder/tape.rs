@@ -252,6 +252,10 @@ impl Tape {
         }
     }
 
+    pub fn has_operation(&self, op: u64) -> bool {
+        self.groups.contains_key(&GroupId::Operation(op))
+    }
+
     pub fn is_typed(&self, op: u64) -> bool {
         self.typed.binary_search(&op).is_ok()
     }
