@@ -4,7 +4,7 @@ mod history;
 mod plots;
 pub(super) mod ring;
 
-use crate::api::{ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::numbers::timespan;
 use crate::command::render::{is_same_loss, participants};
 use crate::types::{Time, escape};
@@ -12,7 +12,7 @@ pub use history::violation;
 pub use plots::{findings, plot};
 pub use ring::file::{last_movement, ring};
 
-/// Draws the messages of a get, or of a put of that value. Time runs downwards, one row for each moment.
+/// Draws the messages of an `operation`, such as a put of the value `put`. Time runs downwards, one row for each moment.
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
     let nodes = participants(trace);
     let messages = without_retries(&trace.messages);
@@ -94,12 +94,19 @@ fn outcome(trace: &Explanation) -> String {
             (format!("returns {value}{stale}"), &read.acks, &read.replicas, read.needed)
         }
         Ok(OpReport::Committed(_)) => return format!("committed after {took}"),
-        Err(error) if matches!(error.code(), ErrorCode::ConditionFailed | ErrorCode::NotANumber) => {
-            return format!("{} after {took}: nothing was changed", error.code());
-        }
-        Err(error) => return format!("{} after {took}: too few replicas answered", error.code()),
+        Err(error) => return format!("{} after {took}: {}", error.code(), failure(error)),
     };
     format!("{result} after {took}: {} of {} replicas answered, {needed} needed", acks.len(), replicas.len())
+}
+
+/// Describes an error in a few words.
+fn failure(error: &Error) -> &'static str {
+    match error.code() {
+        ErrorCode::ConditionFailed | ErrorCode::NotANumber | ErrorCode::TooLarge => "nothing was changed",
+        _ if error.is_indeterminate() => "it may or may not have taken effect",
+        ErrorCode::Unavailable => "other requests came first",
+        _ => "too few replicas answered",
+    }
 }
 
 type Point = (f64, f64);
@@ -163,3 +170,14 @@ const INK: &str = "#1f2328";
 const COLORS: [&str; 7] = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#f0e442"];
 const ARROW: &str = r#" marker-end="url(#tip)""#;
 const DASHED: &str = r#" stroke-dasharray="5 5""#;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contention_is_not_blamed_on_replicas() {
+        assert_eq!(failure(&Error::Contended { may_have_written: false }), "other requests came first");
+        assert_eq!(failure(&Error::Contended { may_have_written: true }), "it may or may not have taken effect");
+    }
+}
