@@ -10,7 +10,7 @@ use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{Goal, Outcome};
 use crate::protocol::transaction::{
-    Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, patience,
+    Clocks, Conclusion, Demand, KeyStep, Phase, Procedure, StepFailure, StepResult, max_wait,
 };
 use crate::types::sync::Arc;
 use crate::types::{Key, Level, Time, Transaction, TransactionId, Version};
@@ -71,7 +71,7 @@ impl Node {
         transaction: Arc<Transaction>,
         request: &ClientRequest,
     ) {
-        let procedure = Procedure::commit(transaction, patience(request.deadline.since(now.monotonic)));
+        let procedure = Procedure::commit(transaction, max_wait(request.deadline.since(now.monotonic)));
         self.add_procedure(operation, procedure, None, (request.level, request.deadline));
         self.resume(now, operation);
     }
@@ -86,8 +86,8 @@ impl Node {
     ) {
         self.emit(NodeEvent::Blocked(operation));
         let limits = (request.level, request.deadline);
-        let patience = patience(request.deadline.since(now.monotonic));
-        let procedure = Procedure::unblock(transaction, request.key.clone(), patience);
+        let max_wait = max_wait(request.deadline.since(now.monotonic));
+        let procedure = Procedure::unblock(transaction, request.key.clone(), max_wait);
         self.add_procedure(operation, procedure, Some(request), limits);
         self.resume_soon(now, operation);
     }

@@ -18,7 +18,7 @@
 //! # Dead coordinators
 //! A request that meets an intent reads the record. If that is pending, it waits briefly, and then aborts the transaction.
 //! It resolves the intent, and reads the key again. An older transaction that has intents of its own does not wait, so
-//! there is no deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [finish](Procedure::finish) what nobody meets.
+//! there is no deadlock ("wound-wait", Rosenkrantz et al., 1978). Replicas [finish](Procedure::finish) the other transactions.
 //!
 //! # Driving it
 //! A [`Procedure`] does no I/O. Call [`Procedure::resume`], carry out its [`Demand`], and resume it with the results.
@@ -67,15 +67,15 @@ impl From<Box<StepFailure>> for TransactionError {
 }
 
 impl Procedure<Conclusion> {
-    /// Runs a transaction, and repeats it after a conflict. It waits up to `patience` for another that is pending.
-    pub fn commit(transaction: Arc<Transaction>, patience: Time) -> Self {
-        Procedure::new(|context| async move { Coordinator { context, patience }.run(&transaction).await })
+    /// Runs a transaction, and repeats it after a conflict. It waits up to `max_wait` for another that is pending.
+    pub fn commit(transaction: Arc<Transaction>, max_wait: Time) -> Self {
+        Procedure::new(|context| async move { Coordinator { context, max_wait }.run(&transaction).await })
     }
 
     /// Removes the intent of `transaction` from `key`, so that a request can go on.
-    pub fn unblock(transaction: TransactionId, key: Key, patience: Time) -> Self {
+    pub fn unblock(transaction: TransactionId, key: Key, max_wait: Time) -> Self {
         Procedure::new(|context| async move {
-            Coordinator { context, patience }.unblock(transaction, &[key], patience).await?;
+            Coordinator { context, max_wait }.unblock(transaction, &[key], max_wait).await?;
             Ok(Vec::new())
         })
     }
@@ -83,7 +83,7 @@ impl Procedure<Conclusion> {
     /// Ends transactions that their coordinators have left. Each comes with keys that are known to have its intent.
     pub fn finish(transactions: BTreeMap<TransactionId, Vec<Key>>) -> Self {
         Procedure::new(|context| async move {
-            let coordinator = Coordinator { context, patience: Time(0) };
+            let coordinator = Coordinator { context, max_wait: Time(0) };
             let mut conclusion = Ok(Vec::new());
             // One that lacks a quorum must not hold up the others.
             for (transaction, keys) in transactions {
@@ -100,7 +100,7 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
     /// Returns whether a transaction has committed. One that is pending is aborted.
     pub fn decide(transaction: TransactionId) -> Self {
         Procedure::new(|context| async move {
-            let record = Coordinator { context, patience: Time(0) }.decide(transaction, Time(0)).await?;
+            let record = Coordinator { context, max_wait: Time(0) }.decide(transaction, Time(0)).await?;
             Ok(record.is_committed)
         })
     }
@@ -110,7 +110,7 @@ impl Procedure<Result<bool, Box<StepFailure>>> {
 struct Coordinator {
     context: Context,
     /// The longest wait for a pending transaction.
-    patience: Time,
+    max_wait: Time,
 }
 
 /// The state of a key that validation compares: its id, and whether it has a value. A missing key's id is its floor, so
@@ -307,7 +307,7 @@ impl Coordinator {
                 }
                 for (other, keys) in blocked {
                     let is_older = own.is_some_and(|own| own < other);
-                    self.unblock(other, &keys, if is_older { Time(0) } else { self.patience }).await?;
+                    self.unblock(other, &keys, if is_older { Time(0) } else { self.max_wait }).await?;
                     open.extend(keys);
                 }
             }
@@ -317,8 +317,8 @@ impl Coordinator {
 
     /// Decides a transaction, and resolves its intents on `keys`. The caller must read them again: if the record is
     /// missing, the transaction may also have committed and cleaned up meanwhile.
-    async fn unblock(&self, id: TransactionId, keys: &[Key], patience: Time) -> Result<(), Box<StepFailure>> {
-        let record = self.decide(id, patience).await?;
+    async fn unblock(&self, id: TransactionId, keys: &[Key], max_wait: Time) -> Result<(), Box<StepFailure>> {
+        let record = self.decide(id, max_wait).await?;
         self.resolve(id, record.is_committed, keys).await
     }
 
@@ -329,11 +329,11 @@ impl Coordinator {
         self.clean_up(id, &record, &Vec::from_iter(keys)).await
     }
 
-    /// Returns the final record of a transaction. Aborts it if it is still pending at the age of `patience`.
-    async fn decide(&self, id: TransactionId, patience: Time) -> Result<Record, Box<StepFailure>> {
+    /// Returns the final record of a transaction. Aborts it if it is still pending at the age of `max_wait`.
+    async fn decide(&self, id: TransactionId, max_wait: Time) -> Result<Record, Box<StepFailure>> {
         let key = Key::record(id);
         // The other coordinator's clock may be ahead.
-        let mut left = patience.min(id.version.time.plus(patience).since(self.context.clocks().now));
+        let mut left = max_wait.min(id.version.time.plus(max_wait).since(self.context.clocks().now));
         let mut pause = FIRST_PAUSE;
         loop {
             let entry = self.context.run_one(Phase::ReadRecord, &key, KeyStep::Get).await?.entry;
@@ -371,7 +371,7 @@ fn backoff(id: TransactionId, conflicts: u32) -> Time {
 }
 
 /// Returns the time for which a request with this `timeout` waits for a pending transaction: a quarter, at most 250 ms.
-pub fn patience(timeout: Time) -> Time {
+pub fn max_wait(timeout: Time) -> Time {
     Time(timeout.min(Time::SECOND).0 / 4)
 }
 

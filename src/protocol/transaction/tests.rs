@@ -209,12 +209,12 @@ fn draw_transaction(rng: &mut Rng, number: u64) -> Transaction {
 /// Runs a few transactions at once, then a sweep and a read of all keys. Returns the clients.
 fn run_schedule(seed: u64) -> Vec<Client> {
     let (mut rng, mut keys) = (Rng::from_seed(seed), Keys::default());
-    let patience = Time([0, 10_000][rng.below(2) as usize]);
+    let max_wait = Time([0, 10_000][rng.below(2) as usize]);
     let failure_odds = [20, u64::MAX][rng.below(2) as usize];
     let switch_odds = 3 + rng.below(12);
     let mut clients = Vec::from_iter((0..3 + rng.below(2)).map(|number| {
         let transaction = draw_transaction(&mut rng, number);
-        Client::new(transaction.clone(), Procedure::commit(Arc::new(transaction), patience), rng.below(PRIORITIES))
+        Client::new(transaction.clone(), Procedure::commit(Arc::new(transaction), max_wait), rng.below(PRIORITIES))
     }));
 
     let is_running = |client: &&mut Client| client.procedure.is_some() || !client.due.is_empty();
@@ -234,7 +234,7 @@ fn run_schedule(seed: u64) -> Vec<Client> {
     keys.run_alone(Procedure::finish(keys.unfinished())).0.unwrap();
     assert_eq!(keys.unfinished(), BTreeMap::new(), "seed {seed}");
     let read_all = Transaction { reads: vec![key("x"), key("y")], ..Transaction::default() };
-    let mut last = Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), patience), 0);
+    let mut last = Client::new(read_all.clone(), Procedure::commit(Arc::new(read_all), max_wait), 0);
     while last.procedure.is_some() {
         last.advance(&mut keys, &mut rng, u64::MAX);
     }
