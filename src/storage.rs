@@ -15,6 +15,7 @@ mod cache_line;
 pub mod directory;
 pub mod disk;
 mod error;
+pub mod key_map;
 pub mod log;
 pub mod record;
 pub mod store;

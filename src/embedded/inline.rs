@@ -14,7 +14,7 @@ mod nodes;
 mod running_op;
 
 use crate::node::Replica;
-use crate::ring::topology::{Need, NoPlan, Topology};
+use crate::ring::topology::{NoPlan, Topology};
 use crate::storage::cache::CacheIndex;
 use crate::types::clock::time::ProcessClock;
 use crate::types::sync::atomic::{AtomicU64, Ordering};
@@ -155,21 +155,26 @@ impl InlineDriver {
     }
 }
 
-/// Prefetches the key's table entry at the first `asked` replicas, so that their lookups wait for memory together.
+/// Prefetches the key's cell of the index at the replicas that are `asked`, so that their lookups wait for memory together.
 #[inline]
-fn prefetch(nodes: &NodeTable, key: &Key, need: &Need, asked: usize) {
-    for node in need.replicas.as_slice().iter().take(asked) {
+fn prefetch(nodes: &NodeTable, key: &Key, asked: &[NodeId]) {
+    for node in asked {
         if let Some(replica) = nodes.get(*node) {
             replica.store().prefetch(key);
         }
     }
 }
 
-/// Prefetches the cached values at the coordinators. That takes two dependent steps; each is done for all operations
+/// Prefetches the cached values at the coordinators. That takes three dependent steps; each is done for all operations
 /// before the next.
 fn prefetch_values(nodes: &NodeTable, ops: &[RunningOp]) {
     let mut places = [CacheIndex::NONE; WINDOW];
     let store = |op: &RunningOp| nodes.get(op.coordinator()).map(|replica| replica.store());
+    for op in ops {
+        for replica in op.asked().iter().filter_map(|node| nodes.get(*node)) {
+            replica.store().prefetch_slot(op.key());
+        }
+    }
     for (op, place) in ops.iter().zip(&mut places) {
         *place = store(op).map_or(CacheIndex::NONE, |store| store.prefetch_cached(op.key()));
     }

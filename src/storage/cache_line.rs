@@ -6,8 +6,8 @@ use crate::types::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 /// A value that begins at a cache line of the processor, and that can be prefetched.
 ///
 /// A lookup in a large store spends most of its time waiting for cold memory, one line after the other: the shard's
-/// lock, the key's bucket, the cache's lock, its entry, the value. Each of the first four is a `CacheLine`, so it costs
-/// one wait and never two. A caller that knows its next lookups prefetches their lines, and the waits overlap.
+/// lock, its index, the key's slot, the cache's lock, its entry, the value. The locks and the entry are `CacheLine`s, so
+/// each costs one wait and never two. A caller that knows its next lookups prefetches their lines, and the waits overlap.
 ///
 /// `cargo bench --bench table -- prefetch` measures cold reads with and without prefetching. If the difference is gone,
 /// this file can go too. Only x86-64 prefetches; on other processors the calls do nothing.
@@ -29,49 +29,49 @@ impl<T> CacheLine<T> {
 /// Starts to load the first two lines of `bytes`.
 #[inline]
 pub fn prefetch_bytes(bytes: &[u8]) {
-    prefetch_pair(bytes.as_ptr());
+    prefetch(bytes.as_ptr());
+    prefetch(bytes.as_ptr().wrapping_add(LINE_BYTES));
 }
 
-/// The address and the index mask of each shard's array of [`CacheLine`]s, readable without the shard's lock.
+/// Starts to load the first and the last line of a value.
+#[inline]
+pub fn prefetch_ends<T>(value: &T) {
+    let first = std::ptr::from_ref(value).cast::<u8>();
+    prefetch(first);
+    prefetch(first.wrapping_add(size_of::<T>() - 1));
+}
+
+/// The address and the mask of each shard's index, readable without the shard's lock.
 ///
 /// An address may be out of date. It is only prefetched and never followed, so that wastes a little time and no more.
 #[derive(Clone, Debug, Default)]
-pub struct LineAddresses(Arc<[(AtomicPtr<u8>, AtomicUsize)]>);
+pub struct IndexAddresses(Arc<[(AtomicPtr<u32>, AtomicUsize)]>);
 
-impl LineAddresses {
-    pub fn new(shards: usize) -> LineAddresses {
-        LineAddresses((0..shards).map(|_| Default::default()).collect())
+impl IndexAddresses {
+    pub fn new(shards: usize) -> IndexAddresses {
+        IndexAddresses((0..shards).map(|_| Default::default()).collect())
     }
 
-    /// Publishes the new array of a shard. Its length is a power of two, and each element is one line.
-    pub fn set<T>(&self, shard: usize, lines: &[CacheLine<T>]) {
-        const { assert!(size_of::<CacheLine<T>>() == LINE_BYTES) };
+    /// Publishes the new index of a shard. Its length is a power of two.
+    pub fn set(&self, shard: usize, index: &[u32]) {
         if let Some((first, mask)) = self.0.get(shard) {
-            first.store(lines.as_ptr().cast_mut().cast(), Ordering::Relaxed);
-            mask.store(lines.len() - 1, Ordering::Relaxed);
+            first.store(index.as_ptr().cast_mut(), Ordering::Relaxed);
+            mask.store(index.len() - 1, Ordering::Relaxed);
         }
     }
 
-    /// Starts to load the line that `hash` selects, and the next one, where linear probing continues.
+    /// Starts to load the cell that `hash` selects.
     #[inline]
     pub fn prefetch(&self, shard: usize, hash: u64) {
-        prefetch_pair(self.address(shard, hash));
+        prefetch(self.address(shard, hash).cast());
     }
 
     #[inline]
-    pub fn address(&self, shard: usize, hash: u64) -> *const u8 {
+    pub fn address(&self, shard: usize, hash: u64) -> *const u32 {
         let (first, mask) = &self.0[shard];
-        let start = first.load(Ordering::Relaxed);
-        let line = hash as usize & mask.load(Ordering::Relaxed);
         // During a resize the address and the mask may belong to different arrays, so the sum may be out of bounds.
-        start.wrapping_add(line * LINE_BYTES)
+        first.load(Ordering::Relaxed).wrapping_add(hash as usize & mask.load(Ordering::Relaxed))
     }
-}
-
-#[inline]
-fn prefetch_pair(address: *const u8) {
-    prefetch(address);
-    prefetch(address.wrapping_add(LINE_BYTES));
 }
 
 #[inline]

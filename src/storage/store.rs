@@ -280,14 +280,20 @@ impl Store {
         self.cache.peek(key, slot.version, slot.cached)
     }
 
-    /// Prefetches the locks and the bucket that an operation on `key` will need. This is the first of three steps.
+    /// Prefetches the locks and the cell of the index that an operation on `key` will need. This is the first of four steps.
     #[inline]
     pub fn prefetch(&self, key: &Key) {
         self.table.prefetch(key.token());
         self.cache.prefetch(key);
     }
 
-    /// Prefetches the cache entry of `key`, and returns its index. It waits for the lines of the first step.
+    /// Prefetches the slot of `key`. It waits for the lines of the first step.
+    #[inline]
+    pub fn prefetch_slot(&self, key: &Key) {
+        self.table.prefetch_slot(key);
+    }
+
+    /// Prefetches the cache entry of `key`, and returns its index. It waits for the second step.
     #[inline]
     pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
         if self.cache.capacity() == 0 {
@@ -301,7 +307,7 @@ impl Store {
         index
     }
 
-    /// Prefetches the value at the `index` that [`Store::prefetch_cached`] returned. It waits for the second step.
+    /// Prefetches the value at the `index` that [`Store::prefetch_cached`] returned. It waits for the third step.
     #[inline]
     pub fn prefetch_value(&self, key: &Key, index: CacheIndex) {
         if index != CacheIndex::NONE {

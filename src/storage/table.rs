@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::mem::offset_of;
 
 use super::cache::CacheIndex;
-use super::cache_line::{CacheLine, LINE_BYTES, LineAddresses};
+use super::cache_line::{CacheLine, IndexAddresses, LINE_BYTES};
 use super::lock;
 use super::log::Location;
 use crate::types::sync::{Mutex, MutexGuard};
@@ -81,7 +81,7 @@ impl Slot {
 pub struct Table {
     /// Their number is a power of two.
     shards: Box<[CacheLine<Mutex<Shard>>]>,
-    buckets: LineAddresses,
+    addresses: IndexAddresses,
 }
 
 /// A locked shard.
@@ -91,9 +91,9 @@ impl Table {
     /// Creates an empty table. The number of shards is rounded up to a power of two.
     pub fn new(shards: usize) -> Table {
         let count = shards.clamp(1, MAX_SHARDS).next_power_of_two();
-        let buckets = LineAddresses::new(count);
-        let shard = |index| Shard { slots: Slots::new(buckets.clone(), index), ..Shard::default() };
-        Table { shards: (0..count).map(|index| CacheLine(Mutex::new(shard(index)))).collect(), buckets }
+        let addresses = IndexAddresses::new(count);
+        let shard = |index| Shard { slots: Slots::new(addresses.clone(), index), ..Shard::default() };
+        Table { shards: (0..count).map(|index| CacheLine(Mutex::new(shard(index)))).collect(), addresses }
     }
 
     /// Locks the shard of `token`.
@@ -121,12 +121,18 @@ impl Table {
         self.parts(range).map(|(index, part)| (self.lock_shard(index), part))
     }
 
-    /// Prefetches the lock and the bucket that a lookup of `token` will read.
+    /// Prefetches the lock and the cell of the index that a lookup of `token` will read.
     #[inline]
     pub fn prefetch(&self, token: Token) {
         let index = self.index(token);
         self.shards[index].prefetch();
-        self.buckets.prefetch(index, token.0);
+        self.addresses.prefetch(index, token.0);
+    }
+
+    /// Prefetches the slot of `key`. It waits for the lines of [`Table::prefetch`].
+    #[inline]
+    pub fn prefetch_slot(&self, key: &Key) {
+        self.lock(key.token()).slots.prefetch(key);
     }
 
     /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.
@@ -248,13 +254,13 @@ pub struct Shard {
     pub databases: KeyCounts,
 }
 
-// The lock takes eight bytes of the line, and a lookup reads only the slice at the start of `Slots`.
-const _: () = assert!(offset_of!(Shard, slots) + size_of::<&[u8]>() <= LINE_BYTES - 8);
+// The lock takes eight bytes of the line, and a lookup reads only the slice and the vector at the start of `Slots`.
+const _: () = assert!(offset_of!(Shard, slots) + size_of::<(&[u8], Vec<u8>)>() <= LINE_BYTES - 8);
 
 impl Shard {
     /// Returns the number of entries, including tombstones and droppable ones.
     pub fn len(&self) -> usize {
-        self.slots.len
+        self.slots.len()
     }
 
     /// Returns the slot of `key`, even if it is droppable.
@@ -310,7 +316,7 @@ impl Shard {
         }
     }
 
-    /// Removes the entries in `range` up to the version `upto`, and returns them in key order.
+    /// Removes the entries in `range` up to the version `upto`, and returns them in no order.
     ///
     /// `Version::MAX` means that the node loses the range, so its floors and promises go too. Any other version clears
     /// the range, and stays as a floor for good.
@@ -318,8 +324,8 @@ impl Shard {
     /// `Version::MAX` on a single token drops one key from a range that the node keeps, so the key's ballot stays.
     pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
         let mut discarded = self.collect(range, |slot| slot.version <= upto);
-        discarded.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        for (key, _) in &discarded {
+        // Backwards, so that a removal moves only an entry that stays.
+        for (key, _) in discarded.iter().rev() {
             self.remove(key);
         }
 

@@ -6,7 +6,7 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::ring::topology::{Need, NoPlan, Topology};
 use crate::types::sync::atomic::Ordering;
-use crate::types::{Entry, Key, Level, NodeId, Time, Version};
+use crate::types::{Entry, Key, Level, NodeId, Replicas, Time, Version};
 
 /// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
 const TIMEOUT: Time = Time::SECOND;
@@ -24,7 +24,9 @@ struct InlineOpState {
     level: Level,
     /// The current version of a put; `None` for a get.
     version: Option<Version>,
-    coordinator: NodeId,
+    /// The replicas of its first plan, and how many of them it asks at first.
+    replicas: Replicas,
+    asked: u8,
     /// The number of replies that are held back until their logs are committed.
     held_replies: u32,
     outcome: Option<Result<Outcome, Unavailable>>,
@@ -34,8 +36,14 @@ struct InlineOpState {
 impl InlineOpState {
     #[inline]
     fn new(need: &Need, level: Level, version: Option<Version>) -> InlineOpState {
-        let coordinator = need.replicas.as_slice().first().copied().unwrap_or(NodeId(0));
-        InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
+        let replicas = need.replicas;
+        let asked = if version.is_some() { replicas.len() as u8 } else { need.need };
+        InlineOpState { level, version, replicas, asked, held_replies: 0, outcome: None, is_over: false }
+    }
+
+    #[inline]
+    fn asked(&self) -> &[NodeId] {
+        self.replicas.as_slice().get(..usize::from(self.asked)).unwrap_or_default()
     }
 
     /// Delivers the reply to a request, or notes that it is held back.
@@ -51,7 +59,12 @@ impl InlineOpState {
 impl RunningOp {
     /// Returns the key's first replica, which counts as the coordinator.
     pub fn coordinator(&self) -> NodeId {
-        self.state.coordinator
+        self.state.replicas.as_slice().first().copied().unwrap_or(NodeId(0))
+    }
+
+    /// Returns the replicas that it asks at first.
+    pub(super) fn asked(&self) -> &[NodeId] {
+        self.state.asked()
     }
 
     /// Returns the key that it reads or writes.
@@ -89,8 +102,7 @@ impl InlineDriver {
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
         let plan = topology.write_plan(key.token(), level)?;
-        let nodes = self.nodes.load();
-        prefetch(&nodes, &key, &plan.current, plan.current.replicas.len());
+        prefetch(&self.nodes.load(), &key, plan.current.replicas.as_slice());
 
         if let Some(newer) = self.version_after_clear(put.version, &topology) {
             put.version = newer;
@@ -105,9 +117,8 @@ impl InlineDriver {
     #[inline]
     pub fn start_get(&self, key: Key, level: Level) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
-        let nodes = self.nodes.load();
-        prefetch(&nodes, &key, &plan.current, usize::from(plan.current.need));
         let state = InlineOpState::new(&plan.current, level, None);
+        prefetch(&self.nodes.load(), &key, state.asked());
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
         Ok(RunningOp { operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), TIMEOUT), state })
     }

@@ -1,18 +1,15 @@
-//! The hash table of one shard. Each bucket is one cache line.
+//! The keys of one shard, with their slots. A key, inline if it is short, and all that a read needs take 64 bytes.
 //!
-//! A lookup mostly waits for cold memory, so the table has no tags and no chains. The token's low bits choose the bucket,
-//! and collisions go to the next one (linear probing; Knuth, "The Art of Computer Programming", volume 3, section 6.4).
-//! The bucket holds the key, inline if it is short, and all that a read needs. Most lookups touch one line.
-//!
-//! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a flag in the bucket
-//! says when to look there. Between 30 % and 75 % of the buckets are full, except in the smallest table.
+//! An expiry time does not fit, and few values have one. So expiry times are in a second map, and a flag in the slot
+//! says when to look there.
 
 use std::collections::HashMap;
 use std::mem;
 
 use super::Slot;
 use crate::storage::cache::CacheIndex;
-use crate::storage::cache_line::{CacheLine, LineAddresses};
+use crate::storage::cache_line::{IndexAddresses, prefetch_ends};
+use crate::storage::key_map::KeyMap;
 use crate::storage::log::Location;
 use crate::storage::record::MAX_RECORD_BYTES;
 use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
@@ -21,51 +18,43 @@ use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 #[derive(Debug, Default)]
 #[repr(C)]
 pub struct Slots {
-    /// Their number is 0 or a power of two. No bucket between a key's home and its position is empty.
-    buckets: Box<[CacheLine<Option<Bucket>>]>,
-    pub len: usize,
-    /// The positions of the full buckets in key order, kept from one page to the next. It is out of date if its length
-    /// differs from `len`, so it is emptied when a key is removed or moved.
+    map: KeyMap<PackedSlot>,
+    /// The positions in `map` in key order, kept from one page to the next. It is out of date if its length differs from
+    /// the map's, so it is emptied when a key is removed.
     order: Vec<u32>,
-    /// The expiry times of the flagged buckets. All tokens here have the same top bits, so the hash rotates them away.
+    /// The expiry times of the flagged slots. All tokens here have the same top bits, so the hash rotates them away.
     expiries: HashMap<Key, Time, ByToken<32>>,
-    /// The place to publish the address of `buckets` for prefetching, and this shard's index there.
-    addresses: (LineAddresses, usize),
+    /// The place to publish the address of the map's index for prefetching, and this shard's number there.
+    addresses: (IndexAddresses, usize),
 }
 
-type Bucket = (Key, PackedSlot);
-
 impl Slots {
-    pub fn new(addresses: LineAddresses, shard: usize) -> Slots {
+    pub fn new(addresses: IndexAddresses, shard: usize) -> Slots {
         Slots { addresses: (addresses, shard), ..Slots::default() }
     }
 
+    pub fn len(&self) -> usize {
+        self.map.len()
+    }
+
+    #[inline]
     pub fn get(&self, key: &Key) -> Option<Slot> {
-        let bucket = self.bucket(self.position(key))?;
-        let (_, slot) = self.unpack(bucket);
-        Some(slot)
+        Some(self.unpack(key, *self.map.get(key)?))
+    }
+
+    #[inline]
+    pub fn prefetch(&self, key: &Key) {
+        self.map.prefetch(key);
     }
 
     /// Inserts or replaces the slot of `key`, and returns the old one.
     pub fn insert(&mut self, key: &Key, slot: Slot) -> Option<Slot> {
-        // Some buckets must stay empty: the search for a missing key ends only at an empty one.
-        if self.len >= self.buckets.len() / 4 * 3 {
-            self.resize((self.buckets.len() * 2).max(MIN_BUCKETS));
-        }
-
-        let position = self.position(key);
         let packed = PackedSlot::new(slot);
-        let old = match &mut self.buckets[position].0 {
-            Some((_, old)) => Some(mem::replace(old, packed)),
-            empty => {
-                *empty = Some((key.clone(), packed));
-                self.len += 1;
-                None
-            }
-        };
+        let len = self.len();
+        let old = self.change(|map| mem::replace(map.get_or_insert_with(key, || packed), packed));
 
         // The old expiry time goes first, because the new one has the same key in the map.
-        let old = old.map(|old| self.take_expiry(key, old));
+        let old = (self.len() == len).then(|| self.take_expiry(key, old));
         if let Some(at) = slot.expires {
             self.expiries.insert(key.clone(), at);
         }
@@ -73,21 +62,13 @@ impl Slots {
     }
 
     pub fn remove(&mut self, key: &Key) -> Option<Slot> {
-        let position = self.position(key);
-        let (_, packed) = self.buckets.get_mut(position)?.0.take()?;
-        self.len -= 1;
+        let packed = self.change(|map| map.remove(key))?;
         self.order = Vec::new();
-        self.close_gap(position);
-
-        // Halved, the table is far from both limits, so the next inserts and removals do not resize it again.
-        if self.len < self.buckets.len() / 16 * 5 {
-            self.resize(self.buckets.len() / 2);
-        }
         Some(self.take_expiry(key, packed))
     }
 
     pub fn set_cached(&mut self, key: &Key, cached: CacheIndex) {
-        if let Some(CacheLine(Some((_, packed)))) = self.buckets.get_mut(self.position(key)) {
+        if let Some(packed) = self.map.get_mut(key) {
             packed.cached = cached;
         }
     }
@@ -99,44 +80,54 @@ impl Slots {
 
     /// Returns the entries in `range`, in no order.
     pub fn within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
-        let buckets = self.buckets.iter().filter_map(|line| line.0.as_ref());
-        buckets.filter(move |(key, _)| range.contains(key.token())).map(|bucket| self.unpack(bucket))
+        let entries = self.map.iter().filter(move |(key, _)| range.contains(key.token()));
+        entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
     }
 
     /// Returns the entries in `range` after the key `after`, in key order. Call [`Slots::sort`] first.
     pub fn sorted(&self, range: TokenRange, after: Option<&Key>) -> impl Iterator<Item = (&Key, Slot)> {
-        let bucket = |position: &u32| self.bucket(*position as usize);
-        let is_before = |(key, _): &Bucket| key.token() < range.first || after.is_some_and(|after| key <= after);
-        let start = self.order.partition_point(|position| bucket(position).is_some_and(is_before));
-        let ahead = &self.order[start..];
-        let buckets = ahead.iter().filter_map(bucket).take_while(move |(key, _)| key.token() <= range.last);
-        buckets.map(|bucket| self.unpack(bucket))
+        let entry = |position: &u32| self.map.at(*position as usize);
+        let is_before = |key: &Key| key.token() < range.first || after.is_some_and(|after| key <= after);
+        let start = self.order.partition_point(|position| is_before(&entry(position).0));
+        let entries = (start..self.order.len()).map(move |at| {
+            // The entries lie in another order, so each would be a wait for memory.
+            self.order.get(at + LOOK_AHEAD).into_iter().map(entry).for_each(prefetch_ends);
+            entry(&self.order[at])
+        });
+        let entries = entries.take_while(move |(key, _)| key.token() <= range.last);
+        entries.map(|(key, packed)| (key, self.unpack(key, *packed)))
     }
 
     /// Prepares [`Slots::sorted`]. It takes O(1) if the keys have not changed since the last call.
     pub fn sort(&mut self) {
-        if self.order.len() == self.len {
+        if self.order.len() == self.len() {
             return;
         }
 
-        // The token nearly always decides, so with a copy of it a comparison need not go back to the buckets.
-        let mut order: Vec<(Token, &Key, u32)> = Vec::new();
-        for (position, line) in (0_u32..).zip(&self.buckets) {
-            if let Some((key, _)) = &line.0 {
-                order.push((key.token(), key, position));
-            }
+        // The token nearly always decides, so with a copy of it a comparison need not go back to the entries.
+        let mut order: Vec<(Token, u32)> = self.map.iter().map(|(key, _)| key.token()).zip(0..).collect();
+        order.sort_unstable_by_key(|(token, _)| *token);
+        for ties in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|ties| ties.len() > 1) {
+            ties.sort_unstable_by_key(|(_, position)| &self.map.at(*position as usize).0);
         }
-        order.sort_unstable();
-        self.order = order.into_iter().map(|(_, _, position)| position).collect();
+        self.order = order.iter().map(|(_, position)| *position).collect();
     }
 
-    fn bucket(&self, position: usize) -> Option<&Bucket> {
-        self.buckets.get(position)?.0.as_ref()
+    /// Changes the map, and publishes its index if that has been resized.
+    #[inline]
+    fn change<T>(&mut self, change: impl FnOnce(&mut KeyMap<PackedSlot>) -> T) -> T {
+        let cells = self.map.index().len();
+        let result = change(&mut self.map);
+        if self.map.index().len() != cells {
+            let (addresses, shard) = &self.addresses;
+            addresses.set(*shard, self.map.index());
+        }
+        result
     }
 
     #[inline]
-    fn unpack<'a>(&self, (key, packed): &'a Bucket) -> (&'a Key, Slot) {
-        (key, packed.unpack(|| self.expiries.get(key).copied()))
+    fn unpack(&self, key: &Key, packed: PackedSlot) -> Slot {
+        packed.unpack(|| self.expiries.get(key).copied())
     }
 
     /// Unpacks a slot that has left the table, and removes its expiry time.
@@ -149,52 +140,7 @@ impl Slots {
             expiry
         })
     }
-
-    /// Returns the position of `key`, or of the empty bucket that it would be put in.
-    #[inline]
-    fn position(&self, key: &Key) -> usize {
-        let mut position = self.wrap(key.token().0 as usize);
-        while self.bucket(position).is_some_and(|(other, _)| other != key) {
-            position = self.wrap(position + 1);
-        }
-        position
-    }
-
-    fn wrap(&self, position: usize) -> usize {
-        // The length is a power of two, so the mask is the remainder. With no buckets, every position is out of bounds.
-        position & self.buckets.len().wrapping_sub(1)
-    }
-
-    /// Moves the keys after the `empty` bucket back, as far as their homes allow (backward shift deletion).
-    fn close_gap(&mut self, mut empty: usize) {
-        let mut position = self.wrap(empty + 1);
-        while let Some((key, _)) = self.bucket(position) {
-            let from_home = self.wrap(position.wrapping_sub(key.token().0 as usize));
-            let from_gap = self.wrap(position.wrapping_sub(empty));
-            // A key must not move before its home, because a search starts there and goes only forward.
-            if from_home >= from_gap {
-                self.buckets.swap(empty, position);
-                empty = position;
-            }
-            position = self.wrap(position + 1);
-        }
-    }
-
-    fn resize(&mut self, count: usize) {
-        let old = mem::replace(&mut self.buckets, (0..count).map(|_| CacheLine(None)).collect());
-        for bucket in old.into_iter().filter_map(|line| line.0) {
-            let position = self.position(&bucket.0);
-            self.buckets[position].0 = Some(bucket);
-        }
-        self.order = Vec::new();
-
-        let (addresses, shard) = &self.addresses;
-        addresses.set(*shard, &self.buckets);
-    }
 }
-
-/// The smallest table. It is small so that nearly empty shards cost little.
-const MIN_BUCKETS: usize = 4;
 
 /// A slot without its expiry time, in 32 bytes.
 #[derive(Clone, Copy, Debug)]
@@ -217,6 +163,7 @@ impl PackedSlot {
     }
 
     /// Returns the whole slot. `expiry` is called only if it has an expiry time.
+    #[inline]
     fn unpack(self, expiry: impl FnOnce() -> Option<Time>) -> Slot {
         let PackedSlot { version, at, cached } = self;
         let tombstone = at.length & TOMBSTONE != 0;
@@ -235,12 +182,15 @@ impl PackedSlot {
     }
 }
 
+/// A page prefetches the entry that it will need so many steps later.
+const LOOK_AHEAD: usize = 12;
+
 const TOMBSTONE: u32 = 1 << 31;
 const EXPIRES: u32 = 1 << 30;
 const HAS_LINEAGE: u32 = 1 << 29;
 const HAS_INTENT: u32 = 1 << 28;
 const LENGTH: u32 = HAS_INTENT - 1;
-const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize);
+const _: () = assert!(MAX_RECORD_BYTES <= LENGTH as usize && size_of::<(Key, PackedSlot)>() <= 64);
 
 #[cfg(test)]
 mod tests;

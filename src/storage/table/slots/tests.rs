@@ -9,12 +9,9 @@ use crate::types::NodeId;
 impl Slots {
     /// Whether every key can be found, and expiries are kept of those keys that have one, and of no others.
     pub(in super::super) fn is_whole(&self) -> bool {
-        let buckets = || (0..self.buckets.len()).filter_map(|position| Some((position, self.bucket(position)?)));
-        let flagged = buckets().filter(|(_, (_, packed))| packed.at.length & EXPIRES != 0);
-        let expiring: Vec<&Key> = flagged.map(|(_, (key, _))| key).collect();
-        buckets().all(|(position, (key, _))| self.position(key) == position)
-            && buckets().count() == self.len
-            && self.len <= self.buckets.len() / 4 * 3
+        let flagged = self.map.iter().filter(|(_, packed)| packed.at.length & EXPIRES != 0);
+        let expiring: Vec<&Key> = flagged.map(|(key, _)| key).collect();
+        self.map.iter().all(|(key, packed)| self.map.get(key).is_some_and(|found| ptr::eq(found, packed)))
             && expiring.iter().all(|key| self.expiries.contains_key(key))
             && expiring.len() == self.expiries.len()
     }
@@ -62,11 +59,10 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Keys whose homes, in as many buckets as they ever have, are all among the last few and the first few: so they lie
-/// behind each other, and around the end.
-fn crowded() -> Vec<Key> {
+/// Pairs of keys that have the same token.
+fn twins() -> Vec<Key> {
     let keys = (0_u32..).filter_map(|number| Key::new(number.to_be_bytes()).ok());
-    keys.filter(|key| (key.token().0.wrapping_add(4) & 63) < 8).take(KEYS).collect()
+    keys.flat_map(|key| [key.ballot(), key]).take(KEYS).collect()
 }
 
 const KEYS: usize = 40;
@@ -76,7 +72,7 @@ proptest! {
 
     #[test]
     fn slots_match_btree_map(actions in prop::collection::vec(action(), 0..200)) {
-        let keys = crowded();
+        let keys = twins();
         let (mut slots, mut naive) = (Slots::default(), BTreeMap::new());
         for action in actions {
             match action {
@@ -94,7 +90,7 @@ proptest! {
                 }
             }
             prop_assert!(slots.is_whole(), "{:?}", slots);
-            prop_assert_eq!(slots.len, naive.len());
+            prop_assert_eq!(slots.len(), naive.len());
         }
         for key in &keys {
             prop_assert_eq!(slots.get(key), naive.get(key).copied());
@@ -105,8 +101,8 @@ proptest! {
 }
 
 #[test]
-fn prefetch_address_finds_most_keys() {
-    let addresses = LineAddresses::new(3);
+fn prefetch_address_follows_the_index() {
+    let addresses = IndexAddresses::new(3);
     let mut slots = Slots::new(addresses.clone(), 1);
     let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
     let slot = Slot {
@@ -121,18 +117,15 @@ fn prefetch_address_finds_most_keys() {
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
-        let is_at_home = |line: &&CacheLine<Option<Bucket>>| {
-            line.0.as_ref().is_some_and(|(key, _)| ptr::from_ref(*line).cast() == addresses.address(1, key.token().0))
-        };
-        let at_home = slots.buckets.iter().filter(is_at_home);
-        assert!(at_home.count() * 2 > slots.len, "most keys are at home, after {number}");
+        let index = slots.map.index();
+        let home = &index[key.token().0 as usize % index.len()];
+        assert_eq!(addresses.address(1, key.token().0), ptr::from_ref(home), "after {number}");
     }
     assert!(addresses.address(0, 7).is_null() && addresses.address(2, 7).is_null(), "those of other shards");
 }
 
-/// Removing and reinserting a few keys does not resize the buckets.
 #[test]
-fn buckets_shrink_after_removals() {
+fn expiries_shrink_after_removals() {
     let mut slots = Slots::default();
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };
@@ -148,20 +141,9 @@ fn buckets_shrink_after_removals() {
     for number in 0..3_000 {
         slots.insert(&key(number), slot);
     }
-    let full = slots.buckets.len();
     for number in 1_200..3_000 {
         slots.remove(&key(number));
     }
-    assert!(slots.buckets.len() < full);
     assert!(slots.expiries.capacity() < 1_200 * 4, "{}", slots.expiries.capacity());
-    let few = slots.buckets.len();
-    for number in 0..100 {
-        slots.remove(&key(number));
-        assert_eq!(slots.buckets.len(), few);
-    }
-    for number in 0..100 {
-        slots.insert(&key(number), slot);
-    }
-    assert_eq!(slots.buckets.len(), few);
     assert!((0..1_200).all(|number| slots.get(&key(number)).is_some_and(|slot| slot.expires == Some(Time(1)))));
 }
