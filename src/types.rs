@@ -32,7 +32,7 @@ pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
 pub(crate) use diagnostic::error_with_diagnostic;
 pub use diagnostic::{Diagnostic, ErrorCode};
 pub use intent::{Intent, TransactionId};
-pub use key::{ByToken, Key};
+pub use key::{ByToken, Key, scatter};
 pub use limits::{
     DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_TRANSACTION_READ_BYTES, MAX_VALUE_CAP,
     MAX_VNODES, check_label,

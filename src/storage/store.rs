@@ -237,9 +237,7 @@ impl Store {
         shard.reads += 1;
         let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
         let found = match slot {
-            Some(slot) if !slot.tombstone && !slot.has_lineage => {
-                Some(slot.entry(Some(self.value(&mut shard, key, slot)?)))
-            }
+            Some(slot) if slot.is_plain_value() => Some(slot.entry(Some(self.value(&mut shard, key, slot)?))),
             _ => {
                 // The cache is not asked, but hits and misses must add up to the reads (STAT-1).
                 self.cache.count_miss(key);

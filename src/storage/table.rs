@@ -65,6 +65,11 @@ impl Slot {
         self.tombstone || self.expires.is_some_and(|at| at <= now)
     }
 
+    /// Returns `true` for a value without a lineage.
+    pub fn is_plain_value(&self) -> bool {
+        !self.tombstone && !self.has_lineage
+    }
+
     /// Returns `true` for an intent, and for the record of a transaction.
     pub fn is_unfinished(&self, key: &Key) -> bool {
         self.has_intent || (key.is_hidden() && !self.tombstone)

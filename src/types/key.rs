@@ -223,6 +223,13 @@ const SHORT_LEN: usize = 22;
 /// have the same top bits, so a shard's map rotates them out of the way by `ROTATE` bits.
 pub type ByToken<const ROTATE: u32> = BuildHasherDefault<TokenHasher<ROTATE>>;
 
+/// Spreads a small number over all bits, so that it can stand for a token in a map [`ByToken`]. The factor is 2^64 divided
+/// by the golden ratio (Knuth, "The Art of Computer Programming", volume 3, section 6.4).
+#[inline]
+pub fn scatter(number: u64) -> u64 {
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26)
+}
+
 /// Passes a token through, rotated left by `ROTATE` bits.
 #[derive(Debug, Default)]
 pub struct TokenHasher<const ROTATE: u32>(u64);

@@ -4,13 +4,15 @@
 //! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
 //! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
 //!
-//! Caveats: a key takes about 200 bytes, and each write some 15 more until memory is [limited](AckHistory::limit_memory).
+//! Caveats: a key takes about 160 bytes, and each overwrite some 15 more until memory is [limited](AckHistory::limit_memory).
 //! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
 //! recovered version of each key counts as acknowledged.
 
 mod lost_writes;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{Hash, Hasher};
+use std::mem;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -19,18 +21,18 @@ use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown, violation};
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
-use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version};
+use crate::storage::key_map::KeyMap;
+use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version, scatter};
 
 pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, loss_reports, write_summary};
 
 /// The history of all keys.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct AckHistory {
-    /// Up to half of a hash table is empty, so the histories are in boxes.
-    keys: HashMap<Key, Box<KeyHistory>, ByToken<0>>,
-    /// The [`hash`] of every entry that was written.
-    written: HashSet<u64, ByToken<0>>,
-    /// True if `written` is no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
+    keys: KeyMap<KeyHistory>,
+    /// The [`hash`] of every entry that was written before the last one of its key.
+    overwritten: HashSet<u64, ByToken<0>>,
+    /// True if the hashes are no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
     pub forgets_entries: bool,
     holders: SharedHolders,
     /// The number of reads checked.
@@ -71,6 +73,8 @@ pub(in crate::cluster) struct UnsyncedLoss {
 pub(in crate::cluster) struct KeyHistory {
     /// The newest acknowledged write.
     pub acked: Option<AckedWrite>,
+    /// The [`hash`] of the last entry that was written, or 0.
+    last_written: u64,
     /// `None` for most keys.
     special: Option<Box<SpecialWrites>>,
 }
@@ -107,7 +111,7 @@ pub(in crate::cluster) struct AckedWrite {
 }
 
 /// The nodes that have, or should have, an acknowledged write.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Holders {
     /// The nodes that confirmed it.
     confirmed: NodeList,
@@ -117,9 +121,19 @@ struct Holders {
     former_owners: NodeList,
 }
 
+/// Every write is hashed twice, which SipHash would make 3 % of its cost.
+impl Hash for Holders {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let of = |hash, nodes: &NodeList| {
+            nodes.as_slice().iter().fold(scatter(hash), |hash, id| scatter(hash ^ u64::from(id.0)))
+        };
+        state.write_u64(of(of(of(1, &self.confirmed), &self.targets), &self.former_owners));
+    }
+}
+
 /// All distinct [`Holders`]. They are large, and the keys of one range have only a few different ones.
 #[derive(Debug, Default)]
-struct SharedHolders(HashSet<Arc<Holders>>);
+struct SharedHolders(HashSet<Arc<Holders>, ByToken<0>>);
 
 impl SharedHolders {
     /// Changes the holders of `write`, and shares the result with other writes.
@@ -251,7 +265,7 @@ fn hash(key: &Key, entry: &Entry) -> u64 {
 impl AckHistory {
     /// Notes an entry that a client wants written.
     pub fn on_write(&mut self, key: &Key, entry: &Entry) {
-        let history = self.keys.entry(key.clone()).or_default();
+        let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         match (&entry.value, &entry.lineage) {
             (None, None) => _ = history.special_mut().deleting.insert(entry.version),
             // An update may send several entries, and only the last one has an outcome.
@@ -262,8 +276,14 @@ impl AckHistory {
             (Some(_), _) => {}
         }
 
-        if !self.forgets_entries && !self.written.insert(hash(key, entry)) {
-            return;
+        if !self.forgets_entries {
+            let hash = hash(key, entry);
+            if history.last_written == hash || self.overwritten.contains(&hash) {
+                return;
+            }
+            if let earlier @ 1.. = mem::replace(&mut history.last_written, hash) {
+                self.overwritten.insert(earlier);
+            }
         }
         if let Some(expires) = entry.expires {
             history.special_mut().expiring.push((entry.version, expires));
@@ -279,7 +299,7 @@ impl AckHistory {
             summarize(&mut special.expiring);
             summarize(&mut special.rewritten);
         }
-        if self.written.len() > self.keys.len() + MAX_OVERWRITES {
+        if self.overwritten.len() > MAX_OVERWRITES {
             self.forget_entries();
         }
     }
@@ -294,7 +314,7 @@ impl AckHistory {
     /// Notes an acknowledged write, unless a clear has overtaken it.
     pub fn acknowledged(&mut self, key: &Key, write: AckedWrite) {
         if Some(write.version) > self.cleared_before {
-            let history = self.keys.entry(key.clone()).or_default();
+            let history = self.keys.get_or_insert_with(key, KeyHistory::default);
             history.settle_delete(write.version);
             // Acknowledgements need not come in the order of their versions.
             if history.acked.as_ref().is_none_or(|known| known.version < write.version) {
@@ -308,6 +328,7 @@ impl AckHistory {
         if let Some(history) = self.keys.get_mut(key)
             && let Some(write) = &mut history.acked
             && write.version == version
+            && !write.confirmed().contains(node)
         {
             self.holders.change(write, |holders| holders.confirmed.push(node));
         }
@@ -322,20 +343,18 @@ impl AckHistory {
         }
     }
 
-    /// Notes an entry that recovery has found at `node`, one of the key's `owners`. It counts as acknowledged, unless
-    /// another node knows that it `is_deleted`.
-    pub fn on_recovered(&mut self, key: &Key, entry: &Entry, node: NodeId, owners: &[NodeId], is_deleted: bool) {
+    /// Notes an entry that recovery has found at the nodes `holders`. It counts as acknowledged by them, unless one of the
+    /// key's `owners` knows that it `is_deleted`.
+    pub fn on_recovered(&mut self, key: &Key, entry: &Entry, holders: NodeList, owners: &[NodeId], is_deleted: bool) {
         self.is_recovered = true;
         if key.is_ballot() {
             return;
         }
         self.on_write(key, entry);
         if !is_deleted && !key.is_hidden() {
-            // Most entries are on an earlier node too.
-            if entry.value.is_none() || self.newest(key).is_none_or(|known| known.version < entry.version) {
-                self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, owners.iter().copied().collect()));
-            }
-            self.on_confirmed(key, entry.version, node);
+            self.acknowledged(key, AckedWrite::new(entry, holders, owners.iter().copied().collect()));
+            // The version may be known from other nodes.
+            holders.as_slice().iter().for_each(|node| self.on_confirmed(key, entry.version, *node));
         }
     }
 
@@ -345,16 +364,17 @@ impl AckHistory {
         if self.cleared_before.replace(before).unwrap_or(Version::ZERO) == before {
             return;
         }
-        // Each key changes on its own, so the order of the hash map does not matter.
-        self.keys.values_mut().for_each(|history| {
+        for (_, history) in self.keys.iter_mut() {
             history.acked.take_if(|write| write.version <= before);
             history.clear_rewritten(before);
-        });
+        }
     }
 
     /// Notes that the last node has left, with its tombstones and floors. The next writes may have lower versions.
     pub fn on_emptied(&mut self, now: Time) {
-        self.keys.values_mut().filter(|history| history.may_be_gone(now)).for_each(|history| history.acked = None);
+        for (_, history) in self.keys.iter_mut().filter(|(_, history)| history.may_be_gone(now)) {
+            history.acked = None;
+        }
     }
 
     /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
@@ -387,7 +407,7 @@ impl AckHistory {
 
     /// Notes that `node` was removed with all its data. `held` has the newest version of each key on the other nodes.
     ///
-    /// Returns the keys that were lost with the node, sorted. No check asks for them again. A write that power losses
+    /// Returns the keys that were lost with the node. No check asks for them again. A write that power losses
     /// had destroyed before does not count.
     pub fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
         let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
@@ -419,25 +439,25 @@ impl AckHistory {
 
     fn forget_entries(&mut self) {
         self.forgets_entries = true;
-        self.written = HashSet::default();
+        self.overwritten = HashSet::default();
     }
 
     /// Forgets the keys without a value, whenever the number of keys has doubled.
     fn sweep(&mut self, now: Time) {
         if self.sweeps_at.is_some_and(|limit| self.keys.len() >= limit) {
-            self.keys.retain(|_, history| !history.can_be_forgotten(now));
+            self.keys.extract_if(|_, history| history.can_be_forgotten(now));
             self.sweeps_at = Some(MIN_SWEEP_KEYS.max(2 * self.keys.len()));
         }
     }
 
-    /// Returns the number of keys, and of hashes of entries.
+    /// Returns the number of keys, and of hashes of overwritten entries.
     #[cfg(test)]
     pub fn size(&self) -> (usize, usize) {
-        (self.keys.len(), self.written.len())
+        (self.keys.len(), self.overwritten.len())
     }
 
     pub fn get(&self, key: &Key) -> Option<&KeyHistory> {
-        self.keys.get(key).map(Box::as_ref)
+        self.keys.get(key)
     }
 
     /// Like [`KeyHistory::may_be_deleted_since`]. It is true for every ballot, since those are tombstones.
@@ -450,21 +470,24 @@ impl AckHistory {
         self.get(key)?.acked.as_ref()
     }
 
+    /// Returns the position of a key in [`AckHistory::keys`], unless a write above `version` is acknowledged.
+    pub fn position_if_current(&self, key: &Key, version: Version) -> Option<usize> {
+        let is_current =
+            |position: &usize| self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version);
+        self.keys.position(key).filter(is_current)
+    }
+
     /// Returns the oldest version of a key that a read which begins now should return.
     pub fn due(&self, key: &Key) -> Option<Version> {
         self.newest(key).filter(|write| !self.is_destroyed(key, write)).map(|write| write.version)
     }
 
-    /// Returns every key ever written with its history, sorted.
+    /// Returns every key ever written with its history, in an order that follows from the run.
     pub fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
-        // Findings must not come in the order of a hash map.
-        let mut keys: Vec<_> = self.keys.iter().map(|(key, history)| (key.token(), key, &**history)).collect();
-        // The copy of the token nearly always decides, and spares a look into the table.
-        keys.sort_unstable_by_key(|&(token, key, _)| (token, key));
-        keys.into_iter().map(|(_, key, history)| (key, history))
+        self.keys.iter()
     }
 
-    /// Returns the newest acknowledged write of each key, sorted by key.
+    /// Returns the newest acknowledged write of each key.
     pub fn acked(&self) -> impl Iterator<Item = (&Key, &AckedWrite)> {
         self.keys().filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
     }
@@ -480,8 +503,10 @@ impl AckHistory {
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
         let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
         let special = || self.get(key)?.special.as_ref();
+        let is_known =
+            |hash| self.get(key).is_some_and(|it| it.last_written == hash) || self.overwritten.contains(&hash);
         self.forgets_entries
-            || self.written.contains(&hash(key, entry))
+            || is_known(hash(key, entry))
             // A ballot is a tombstone, and no client writes it.
             || (entry.value.is_none()
                 && (key.is_ballot() || special().is_some_and(|special| special.expiring.iter().any(has_expired))))

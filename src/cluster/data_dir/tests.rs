@@ -3,6 +3,7 @@
 use super::*;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
+use crate::types::{Entry, Key, Version};
 
 fn config() -> ClusterConfig {
     ClusterConfig { replicas: 2, vnodes: 4, ..ClusterConfig::default() }
@@ -111,4 +112,39 @@ fn sessions_share_no_run_or_counter() {
         }
     }
     assert_eq!((runs.len(), counters.len()), (6, 6));
+}
+
+/// The replicas agree on one key, and differ in three ways on the others.
+#[test]
+fn reopening_finds_the_holders_of_each_key() {
+    let disk = Arc::new(MemoryDisk::new());
+    let config = ClusterConfig { nodes: 3, replicas: 3, ..config() };
+    let (cluster, _) = Cluster::open(config.clone(), Backing::Disk(disk.clone())).unwrap();
+    let entry = |time, value: Option<&[u8]>| {
+        Entry::new(value.map(Into::into), Version { time: Time(time), ..Version::ZERO }, Some(Time::NEVER))
+    };
+    let (old, new, expired) = (entry(1, Some(b"old")), entry(2, Some(b"new")), entry(2, None));
+    let cases = [
+        ("equal", [Some(&new), Some(&new), Some(&new)], &[1, 2, 3][..]),
+        ("missing", [None, Some(&new), Some(&new)], &[2, 3]),
+        ("stale", [Some(&old), Some(&new), Some(&old)], &[2]),
+        ("expired", [Some(&new), Some(&expired), Some(&new)], &[1, 2, 3]),
+    ];
+    for (name, entries, _) in cases {
+        for ((_, process), entry) in cluster.world.processes().zip(entries) {
+            let store = process.replica().store();
+            entry.inspect(|entry| _ = store.put(store.epoch(), &Key::new(name).unwrap(), entry).unwrap());
+        }
+    }
+    cluster.close().unwrap();
+
+    let (cluster, _) = Cluster::open(config, Backing::Disk(disk)).unwrap();
+    let acks = &cluster.observers.checkers.acks;
+    for (name, entries, holders) in cases {
+        let key = Key::new(name).unwrap();
+        let mut confirmed = Vec::from_iter(acks.newest(&key).unwrap().confirmed().as_slice().iter().map(|id| id.0));
+        confirmed.sort_unstable();
+        assert_eq!(confirmed, holders, "{name}");
+        assert!(entries.iter().flatten().all(|entry| acks.is_written(&key, entry, Time(0))), "{name}");
+    }
 }

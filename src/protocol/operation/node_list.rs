@@ -1,7 +1,6 @@
 //! The nodes of one operation, without a heap allocation.
 
 use std::fmt;
-use std::hash::{Hash, Hasher};
 
 use crate::ring::topology::Need;
 use crate::types::{MAX_COPIES, NodeId};
@@ -60,12 +59,6 @@ impl NodeList {
 
     pub fn is_empty(&self) -> bool {
         self.len == 0
-    }
-}
-
-impl Hash for NodeList {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.as_slice().hash(state);
     }
 }
 

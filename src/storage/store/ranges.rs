@@ -82,17 +82,37 @@ impl Store {
     /// # Errors
     /// A record cannot be read.
     pub fn each_entry(&self, visit: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
+        self.each_entry_except(|_, _| false, visit)
+    }
+
+    /// Like [`Store::each_entry`], without the [plain values](Store::has_plain_value) that the caller knows already.
+    /// `is_known` runs under the lock of a shard.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn each_entry_except(
+        &self,
+        is_known: impl Fn(&Key, Version) -> bool,
+        visit: &mut dyn FnMut(Key, Entry),
+    ) -> Result<(), StorageError> {
         let _merging = lock(&self.merging);
         let mut locations = Vec::new();
         for shard in self.table.lock_each() {
-            locations.extend(shard.current_within(TokenRange::ALL).map(|(_, slot)| slot.at));
+            let entries = shard.current_within(TokenRange::ALL);
+            let unknown = entries.filter(|(key, slot)| !(slot.is_plain_value() && is_known(key, slot.version)));
+            locations.extend(unknown.map(|(_, slot)| slot.at));
         }
-        locations.sort_unstable();
+        locations.sort_unstable_by_key(|at| LogPosition::from(*at));
         self.log.read_each(&locations, &mut |record| match record.body {
             RecordBody::Version { key, entry } => visit(key, entry),
             // The checksum was right, so this is a bug and no fault of the disk.
             _ => panic!("record {} should be an entry, but is a control record", record.sequence),
         })
+    }
+
+    /// Returns `true` if `key` has this version, and that is a value without a lineage.
+    pub fn has_plain_value(&self, key: &Key, version: Version) -> bool {
+        self.table.lock(key.token()).current(key).is_some_and(|slot| slot.is_plain_value() && slot.version == version)
     }
 
     /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.

@@ -310,7 +310,7 @@ impl StoreCheck<'_> {
         }
 
         let mut reached = 0;
-        for (key, slot) in self.slots() {
+        for (key, slot) in self.slots().filter(|(_, slot)| slot.cached != CacheIndex::NONE) {
             let Some(cached) = self.store.cache.peek(key, slot.version, slot.cached) else { continue };
             reached += 1;
             let logged = match self.log.entries.get(key) {

@@ -137,9 +137,9 @@ impl Shard {
     /// Adds the entry `new` to all totals, and subtracts the `old` one.
     #[inline]
     pub(super) fn count_replacement(&mut self, key: &Key, old: Option<Slot>, new: Slot) {
-        let is_plain_value = |slot: &Slot| !slot.tombstone && !slot.has_lineage && slot.expires.is_none();
+        let is_lasting = |slot: &Slot| slot.is_plain_value() && slot.expires.is_none();
         // Most writes replace one plain value by another, which leaves all numbers of entries as they are.
-        if let Some(old) = old.filter(|old| is_plain_value(old) && is_plain_value(&new)) {
+        if let Some(old) = old.filter(|old| is_lasting(old) && is_lasting(&new)) {
             self.sum = self.sum.wrapping_add(digest_of(key, new.version)).wrapping_sub(digest_of(key, old.version));
             self.usage.count(new.at, false, u64::wrapping_add);
             self.usage.count(old.at, false, u64::wrapping_sub);

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{AckHistory, AckedWrite};
+use super::{AckHistory, AckedWrite, KeyHistory};
 use crate::api::{LostWrite, WriteSummary};
 use crate::cluster::push_bounded;
 use crate::cluster::world::World;
@@ -146,7 +146,7 @@ impl AckHistory {
     /// Notes that a write may or may not take effect.
     pub fn on_indeterminate(&mut self, key: &Key, entry: &Entry, start: &WriteStart, now: Time) {
         let write = TimedWrite { began: start.at, acknowledged: now, ..TimedWrite::new(entry) };
-        let history = self.keys.entry(key.clone()).or_default();
+        let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         history.settle_delete(entry.version);
         let newest = &mut history.special_mut().indeterminate;
         if newest.as_ref().is_none_or(|known| known.version < write.version) {

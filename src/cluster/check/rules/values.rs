@@ -2,16 +2,17 @@
 //!
 //! Levels below a majority promise less, and are checked only for what they promise.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, Holds, QuorumClaim, is_majority, needed, shortfall, shown, shown_version};
-use crate::types::{ByToken, Key, Level, NodeId, Replicas, Time, Version};
+use crate::storage::key_map::KeyMap;
+use crate::types::{Key, Level, NodeId, Replicas, Time, Version};
 
 /// Checks reads, writes and merges.
 #[derive(Debug, Default)]
 pub struct ValueChecker {
     /// The newest version of each key that was acknowledged at a majority.
-    settled: HashMap<Key, Version, ByToken<0>>,
+    settled: KeyMap<Version>,
     /// For each read under way, the oldest version that is not stale, and true if its level promises that version.
     bounds: BTreeMap<u64, (Version, bool)>,
     /// The newest version in the log of each node when it started.
@@ -52,7 +53,7 @@ impl ValueChecker {
     /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
     pub fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
         let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));
-        let lost: BTreeSet<Version> = lost.map(|(_, version)| version).collect();
+        let lost: BTreeSet<Version> = lost.into_iter().map(|(_, version)| version).collect();
         self.bounds.retain(|_, (bound, _)| !lost.contains(bound));
     }
 
@@ -74,7 +75,7 @@ impl ValueChecker {
     pub fn on_stored(&mut self, write: &QuorumClaim, owners: Option<Replicas>, holds: impl Holds) -> Option<Finding> {
         let version = write.version;
         if is_majority(write.level) {
-            let settled = self.settled.entry(write.key.clone()).or_insert(version);
+            let settled = self.settled.get_or_insert_with(write.key, || version);
             *settled = version.max(*settled);
         }
 

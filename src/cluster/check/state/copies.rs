@@ -72,18 +72,11 @@ impl StateCheck<'_> {
         }
 
         let record = world.topology.record();
-        // The keys are sorted once for all checks.
-        let histories = Vec::from_iter(acks.keys());
-        let acked = || histories.iter().filter_map(|(key, history)| Some((*key, history.acked.as_ref()?)));
-        let now = world.latest_clock();
-        let live = || {
-            let live = histories.iter().filter(|(_, history)| !history.may_be_gone(now));
-            live.filter_map(|(key, history)| Some((*key, history.acked.as_ref()?)))
-        };
+        let live = || acks.live(world.latest_clock());
         if self.ring_change.is_none() {
             census.check_orphans(report);
             report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
-            let deletes = acked().filter(|(key, write)| census.is_lasting_delete(key, write));
+            let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
             report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
             report.add_each("REP-2", repaired.iter().map(|key| census.check_equal(key)));
         } else if let Some((stage, members)) = &record.change
@@ -96,7 +89,7 @@ impl StateCheck<'_> {
             report.add_each("MOVE-1 to MOVE-3", results);
         }
 
-        census.check_acknowledged(acked(), report);
+        census.check_acknowledged(acks.acked(), report);
         report.add("KV-4", if acks.forgets_entries { 0 } else { acks.reads + census.total }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
     }
