@@ -58,7 +58,7 @@ use crate::ring::topology::{Topology, TopologyCache};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::storage::store::{RecoveredState, StoreOptions};
+use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::types::rng::Rng;
 use crate::types::sync::Arc;
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, RunId, Time, Version};
@@ -139,6 +139,8 @@ pub struct NodeConfig {
     /// Distinguishes the node's log from another with the same label.
     pub uid: u64,
     pub store: StoreOptions,
+    /// The store, if the caller has just opened it with these settings, to see what its log holds.
+    pub opened: Option<(Store, RecoveredState)>,
     /// The topology to adopt, unless the log has a newer one.
     pub topology: Arc<Topology>,
     /// The member through which the node joins.
@@ -207,7 +209,10 @@ impl Node {
     ) -> Result<(Node, RecoveredState), StorageError> {
         let NodeConfig { disk, id, label, uid, store, topology, contact, mut witness, mut rng, .. } = config;
         let acks_unsynced = store.log.sync != SyncPolicy::Always;
-        let (replica, mut recovered) = Replica::open_with(disk, id, &label, uid, store, topology, cache)?;
+        let (replica, mut recovered) = match config.opened {
+            Some(opened) => Replica::start(id, opened, topology, cache)?,
+            None => Replica::open_with(disk, id, &label, uid, store, topology, cache)?,
+        };
         let adopted = replica.topology();
 
         // Each check runs even if another fails: the node must know what it may have lost, also if the disk cannot

@@ -10,6 +10,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rayon::prelude::*;
+
 use super::Cluster;
 use super::admin::settle::poll_settled;
 use super::admin::voters::{appoint_voters, hurry_election};
@@ -25,8 +27,10 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Stage, Topology, TopologyCache};
 use crate::storage::StorageError;
-use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, LogSummary, Note};
-use crate::storage::log::{Log, LogOptions, LogRecovery};
+use crate::storage::directory::{self, ClosedLogs, IncompleteLogs, LogState, Note};
+use crate::storage::disk::FaultyDisk;
+use crate::storage::log::{Log, LogIdentity, LogRecovery};
+use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::types::{MAX_NODES, NodeId, Time};
 
 /// The result of reading all logs once.
@@ -41,21 +45,37 @@ struct ClusterScan {
     cache: TopologyCache,
     closed: ClosedLogs,
     logs: BTreeMap<String, LogRecovery>,
+    /// The stores of the logs that have any record, until their nodes start.
+    stores: BTreeMap<String, (Store, RecoveredState)>,
     /// Node directories that the newest topology does not name.
     leftovers: Vec<String>,
 }
 
 impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
-    fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
+    fn scan(&mut self, labels: &[String], options: &StoreOptions) -> Result<ClusterScan, StorageError> {
         let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
         let mut incomplete = IncompleteLogs::default();
         let mut without_log = Vec::new();
+        let mut logs = Vec::new();
         for label in labels {
-            if !Log::exists(&*self.disk(), label)? {
+            if Log::exists(&*self.disk(), label)? {
+                logs.push((self.disk_of(label), self.directory.log_identity(label)));
+            } else {
                 without_log.push(label.clone());
-            } else if let Err(error) = self.scan_log(label, options.clone(), &mut scan) {
-                incomplete.defer(label, error)?;
+            }
+        }
+
+        let open = |(disk, identity): (Arc<FaultyDisk>, LogIdentity)| {
+            (identity.directory.clone(), Store::open(disk, identity, options.clone()))
+        };
+        // Real logs are replayed side by side. A simulated disk numbers its steps, so there the order must be fixed.
+        let is_real = self.directory.is_locked();
+        let opened: Vec<_> =
+            if is_real { logs.into_par_iter().map(open).collect() } else { logs.into_iter().map(open).collect() };
+        for (label, opened) in opened {
+            if let Err(error) = opened.and_then(|(store, state)| scan.add(&label, store, state)) {
+                incomplete.defer(&label, error)?;
             }
         }
 
@@ -67,27 +87,34 @@ impl ClusterDir {
         }
 
         scan.leftovers = labels.iter().filter(|label| !members.contains(&label.as_str())).cloned().collect();
+        // Their files must be closed before they are moved aside.
+        scan.stores.retain(|label, _| members.contains(&label.as_str()));
         Ok(scan)
     }
+}
 
-    /// Adds one log to `scan`, unless reading it fails.
-    fn scan_log(&self, label: &str, options: LogOptions, scan: &mut ClusterScan) -> Result<(), StorageError> {
-        let log = LogSummary::read(self.disk(), self.directory.log_identity(label), options)?;
-        scan.time = scan.time.max(log.time);
-        let vote = log.ballot.and_then(|encoded| HardState::decode(&encoded));
-        scan.term = scan.term.max(vote.map_or(0, |vote| vote.term));
+impl ClusterScan {
+    /// Adds the log that `store` has just replayed. Fails if it comes from a copy of the directory.
+    fn add(&mut self, label: &str, store: Store, state: RecoveredState) -> Result<(), StorageError> {
+        self.time = self.time.max(state.time);
+        let vote = state.ballot.as_deref().and_then(HardState::decode);
+        self.term = self.term.max(vote.map_or(0, |vote| vote.term));
 
-        let topology = log.topology.and_then(|encoded| scan.cache.decode(&encoded));
+        let topology = state.topology.as_deref().and_then(|encoded| self.cache.decode(encoded));
         if let Some(topology) = &topology {
-            let state = LogState::new(topology.epoch(), &topology.encode(), log.recovery.last_sequence);
-            scan.closed.check(label, state, log.is_recovering)?;
+            let end = LogState::new(topology.epoch(), &topology.encode(), state.log.last_sequence);
+            self.closed.check(label, end, state.recovering)?;
         }
 
         // `None` is below every epoch, so a log without a topology never wins.
-        if scan.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
-            scan.newest = topology;
+        if self.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
+            self.newest = topology;
         }
-        scan.logs.insert(label.to_owned(), log.recovery);
+        self.logs.insert(label.to_owned(), state.log.clone());
+        // An empty log may yet be marked as lost, which only the next opening sees.
+        if state.log.records > 0 {
+            self.stores.insert(label.to_owned(), (store, state));
+        }
         Ok(())
     }
 }
@@ -113,7 +140,7 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config.store_options().log)?;
+    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config.store_options())?;
     find_logs(&cluster.world, &scan, report)?;
 
     // The note of the last close must go before any log grows. After a crash, that log would not match the note.
@@ -204,8 +231,9 @@ fn start_recovered(cluster: &mut Cluster, scan: &mut ClusterScan, report: &mut O
         // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
         let mut witness = marks.clone();
         witness.retain(|node| node == member.id);
+        let opened = scan.stores.remove(label);
         let config =
-            NodeConfig { newest_term: Some(scan.term), witness, ..cluster.world.node_config(member.id, label) };
+            NodeConfig { newest_term: Some(scan.term), witness, opened, ..cluster.world.node_config(member.id, label) };
 
         let recovered = cluster.start_process(config, &mut scan.cache)?;
         report.notes.extend(recovered.rollback_note(label));

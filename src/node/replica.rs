@@ -94,7 +94,17 @@ impl Replica {
         topology: Arc<Topology>,
         cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
-        let (store, recovered) = Store::open(disk, LogIdentity { directory: label.to_owned(), uid }, options)?;
+        let opened = Store::open(disk, LogIdentity { directory: label.to_owned(), uid }, options)?;
+        Replica::start(id, opened, topology, cache)
+    }
+
+    /// Like [`Replica::open_with`], on a store that has just been opened.
+    pub fn start(
+        id: NodeId,
+        (store, recovered): (Store, RecoveredState),
+        topology: Arc<Topology>,
+        cache: &mut TopologyCache,
+    ) -> Result<(Replica, RecoveredState), StorageError> {
         let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
         let empty = || Arc::new(Topology::empty(topology.record().copies, topology.record().vnodes));
         let replica = Replica {

@@ -117,6 +117,7 @@ impl Net {
             label: format!("node{id}").into(),
             uid: 1,
             store: StoreOptions { log, cache_entries: 10, shards: 4 },
+            opened: None,
             topology,
             contact: None,
             agent: AgentOptions::default(),

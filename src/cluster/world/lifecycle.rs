@@ -198,6 +198,7 @@ impl World {
             label: label.into(),
             uid: self.dir.uid(label),
             store: self.config.store_options(),
+            opened: None,
             topology: self.empty_topology(),
             contact: None,
             agent: self.config.agents.clone(),

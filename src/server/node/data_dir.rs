@@ -176,6 +176,7 @@ impl NodeDir {
             label: Arc::clone(&self.label),
             uid: self.directory.log_identity(&self.label).uid,
             store: StoreOptions { log: self.log_options(), cache_entries, shards: SHARDS },
+            opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },

@@ -8,8 +8,8 @@ use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use crate::storage::record::{LostData, RecordBody};
+use crate::types::NodeId;
 use crate::types::sync::Arc;
-use crate::types::{NodeId, Time};
 
 /// Returns the identity in the headers of the log of `label`.
 ///
@@ -28,8 +28,6 @@ pub struct LogSummary {
     pub ballot: Option<Vec<u8>>,
     /// `true` if the node has lost data, and has not got it back yet.
     pub is_recovering: bool,
-    /// The newest time of any version or clock record.
-    pub time: Time,
     /// The report of the recovery. A later opening finds the log repaired, and has nothing to report.
     pub recovery: LogRecovery,
 }
@@ -45,16 +43,13 @@ impl LogSummary {
         let mut topology = None;
         let mut ballot = None;
         let mut is_recovering = false;
-        let mut time = Time(0);
         let (_, recovery) = Log::open(disk, identity, options, &mut |_, record| match record.body {
             RecordBody::Topology { encoded } => topology = Some(encoded),
             RecordBody::Ballot { encoded } => ballot = Some(encoded),
             RecordBody::Recovering { lost } => is_recovering = lost != LostData::Nothing,
-            RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
-            RecordBody::Clock { time: logged } => time = time.max(logged),
             _ => {}
         })?;
-        Ok(LogSummary { topology, ballot, is_recovering, time, recovery })
+        Ok(LogSummary { topology, ballot, is_recovering, recovery })
     }
 }
 

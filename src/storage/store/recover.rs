@@ -15,6 +15,8 @@ pub struct RecoveredState {
     pub cleared_before: Option<Version>,
     /// The time of the newest clock record.
     pub clock: Time,
+    /// The newest time of any entry or clock record.
+    pub time: Time,
     /// `true` if the node has lost data that it has not merged back yet.
     pub recovering: bool,
     /// `true` if the log ends before the point that it is known to have reached. The store does not set this.
@@ -55,7 +57,11 @@ impl Store {
         let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
-                RecordBody::Version { key, entry } => format = format_of(&key, &entry).max(format),
+                RecordBody::Version { key, entry } => {
+                    format = format_of(&key, &entry).max(format);
+                    state.time = state.time.max(entry.version.time);
+                }
+                RecordBody::Clock { time } => state.time = state.time.max(time),
                 RecordBody::Topology { encoded } => {
                     // Only a topology raises the epoch. The discards before it carry the new epoch already.
                     epoch = record.epoch;
