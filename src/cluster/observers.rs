@@ -24,7 +24,9 @@ impl Sink for Observers {
         self.trace.observe(world, observation);
         self.checkers.observe(world, observation);
         self.metrics.observe(world, observation);
-        if let Some(recorder) = &mut self.recorder {
+        if let Some(recorder) = &mut self.recorder
+            && !recorder.ignores(observation)
+        {
             // The recorder marks the writes that the checkers have found to be lost.
             recorder.observe(world, observation, &self.checkers.acks);
         }

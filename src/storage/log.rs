@@ -30,7 +30,7 @@ use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, OnceLock};
 use crate::types::{Time, named_enum};
 pub use merge::MergeWriter;
-pub use rescan::LogFollower;
+pub use rescan::{LogFollower, NewRecords};
 use segments::{Segment, SegmentMap};
 use writer::{LogWriter, StagedBatch, Staging};
 

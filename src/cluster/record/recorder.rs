@@ -95,6 +95,18 @@ impl Recorder {
         self.tape.totals()
     }
 
+    /// Returns true for the frequent observations with which [`Recorder::observe`] has nothing to do, to spare the call.
+    #[inline(always)]
+    pub fn ignores(&self, observation: Observation) -> bool {
+        match observation {
+            Observation::Stepping => !self.is_state_stale,
+            Observation::Playing(event) => matches!(event, SimEvent::Arrive { .. }),
+            Observation::Played => !self.is_client_turn && self.active_agent.is_none(),
+            Observation::Received(_) => self.pending_write.is_none() && self.active_agent.is_none(),
+            _ => false,
+        }
+    }
+
     // Campaigns do not record, and are some percent slower with this code inside their loop.
     #[cold]
     pub fn observe(&mut self, world: &World, observation: Observation, acks: &AckHistory) {
@@ -233,7 +245,9 @@ impl Recorder {
         self.state.record_details(world, &mut self.tape, is_forced);
         self.logs.record(world, &mut self.tape, is_forced);
         self.sampler.record(world.now, &mut self.tape, is_forced);
-        self.tape.keep(world.now, self.marks.drain(..));
+        if !self.marks.is_empty() {
+            self.tape.keep(world.now, self.marks.drain(..));
+        }
     }
 
     fn on_hint(&mut self, world: &World, node: NodeId, target: NodeId, key: &Key, end: Option<HintOutcome>) {
@@ -336,18 +350,19 @@ impl Recorder {
 
     fn on_end(&mut self, world: &World, OperationId(op): OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let (acks, version, value, missed) = match answer {
-            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
-            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
+            Ok(OpReport::Written(write)) => (&write.acks[..], Some(write.version), None, None),
+            Ok(OpReport::Read(read)) => (&read.acks[..], read.version, read.value.as_ref(), read.missed.as_ref()),
             Err(
                 Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
-            ) => (acks.clone(), None, None, None),
-            Ok(OpReport::Committed(_)) | Err(_) => (Vec::new(), None, None, None),
+            ) => (&acks[..], None, None, None),
+            Ok(OpReport::Committed(_)) | Err(_) => (&[][..], None, None, None),
         };
         let value = value.map(ShortValue::text);
         let error = answer.as_ref().err().map(|error| error.code().name());
         let outcome = OpStatus::of(answer).name();
-        let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
-        self.tape.push(GroupId::Operation(op), world.now, || end);
+        let end =
+            || RecordedEvent::End { op, outcome, acks: acks.to_vec(), version: version.map(AsText), value, error };
+        self.tape.push(GroupId::Operation(op), world.now, end);
 
         // A read has a version too, but `writer_of` must find only the operation that wrote it.
         let is_write = matches!(answer, Ok(OpReport::Written(_)));

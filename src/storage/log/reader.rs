@@ -1,5 +1,7 @@
 //! Reads the records of one segment through a buffer of bounded size. Recovery, merging and the checkers use it.
 
+use std::collections::VecDeque;
+
 use super::Location;
 use super::segments::Segment;
 use crate::storage::StorageError;
@@ -54,6 +56,26 @@ impl SegmentReader {
 
         self.offset += length;
         Ok(ScanItem::Record(Location { segment: self.segment.ordinal, offset, length }, record))
+    }
+
+    /// Moves past all but the `last` records, and returns their number. It reads only their lengths, and verifies nothing.
+    pub fn skip_all_but(&mut self, last: usize) -> Result<usize, StorageError> {
+        let mut starts = VecDeque::from([self.offset]);
+        let mut end = self.offset;
+        let mut skipped = 0;
+        while let Ok(header) = RecordHeader::read(self.bytes(end, FRAME_BYTES, SCAN_BYTES)?)
+            && let Ok(length) = header.checked_length()
+            && length <= (self.segment.bytes - end) as usize
+        {
+            end += length as u32;
+            starts.push_back(end);
+            if starts.len() - 1 > last {
+                starts.pop_front();
+                skipped += 1;
+            }
+        }
+        self.offset = starts[0];
+        Ok(skipped)
     }
 
     /// Reads everything from the reader's offset to the end of the segment.

@@ -1,5 +1,7 @@
 //! Reads a log's files by their names, as the next start would. Checkers and the recorder use this.
 
+use std::collections::VecDeque;
+
 use super::files::{self, LogFiles};
 use super::reader::{ScanItem, SegmentReader};
 use super::segments::Segment;
@@ -64,7 +66,7 @@ impl Log {
 
 /// Follows the files of a log from outside, like `tail -f`. It writes nothing, and the log need not be open.
 ///
-/// It sees no staged records, and stops at the first invalid bytes. It does not notice a change to bytes that it has
+/// It sees no staged records, and stops at a torn end. It does not notice a change to bytes that it has
 /// read already, so use a new follower after a crash.
 #[derive(Debug, Default)]
 pub struct LogFollower {
@@ -72,11 +74,20 @@ pub struct LogFollower {
     read: Vec<Segment>,
 }
 
+/// The records that a [`LogFollower`] has found.
+#[derive(Debug, Default)]
+pub struct NewRecords {
+    /// `false` if they begin at the first record of the log: in the first call, and after a merge.
+    pub continues: bool,
+    /// Their number.
+    pub count: usize,
+    /// The last of them.
+    pub last: VecDeque<Record>,
+}
+
 impl LogFollower {
-    /// Passes the records since the last call to `visit`, and returns `true`.
-    ///
-    /// In the first call and after a merge it starts at the first record instead, and returns `false`.
-    pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, visit: &mut dyn FnMut(Record)) -> bool {
+    /// Counts the records since the last call, and decodes the `last` of them.
+    pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, last: usize) -> NewRecords {
         let mut segments: Vec<Segment> = Vec::new();
         for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
             // A crash can leave the inputs of a merge beside its output.
@@ -93,13 +104,16 @@ impl LogFollower {
         let continues = (1..=segments.len()).contains(&known.len())
             && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
 
+        let mut new = NewRecords { continues, ..NewRecords::default() };
         for (index, segment) in segments.into_iter().enumerate() {
             let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
             if continues && let Some(old) = known.get(index) {
                 reader.offset = old.bytes;
             }
+            new.count += reader.skip_all_but(last).unwrap_or(0);
             while let Ok(ScanItem::Record(_, record)) = reader.next() {
-                visit(record);
+                new.count += 1;
+                new.last.push_back(record);
             }
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
             // Going on with the next segment would leave a gap in the records.
@@ -107,6 +121,7 @@ impl LogFollower {
                 break;
             }
         }
-        continues
+        new.last.drain(..new.last.len().saturating_sub(last));
+        new
     }
 }

@@ -55,8 +55,14 @@ impl Recorder {
 
     pub fn before_request(&self, world: &World, envelope: &Envelope) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
+        let is_shown = |key| {
+            let has_operation = operation_of(envelope).is_some_and(|op| self.tape.has_operation(op));
+            has_operation || self.logs.commits_left > 0 || self.follows(key)
+        };
         Some(match request {
-            Request::Put { key, entry, .. } if world.version_at(envelope.to, key) < Some(entry.version) => {
+            Request::Put { key, entry, .. }
+                if is_shown(key) && world.version_at(envelope.to, key) < Some(entry.version) =>
+            {
                 let op = operation_of(envelope);
                 let cause = envelope.name();
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }

@@ -3,16 +3,14 @@
 //! It reads the files below the node's own disk. So it meets no injected fault, makes no log write early, and sees the
 //! log of a node that is down.
 
-use std::collections::VecDeque;
-
 use super::keys::shown_value;
 use super::state::RateLimit;
 use super::tape::Tape;
 use crate::api::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
+use crate::cluster::World;
 use crate::cluster::world::host::Host;
-use crate::cluster::{World, push_bounded};
 use crate::protocol::election::HardState;
-use crate::storage::log::{LogFollower, LogIdentity};
+use crate::storage::log::{LogFollower, LogIdentity, NewRecords};
 use crate::storage::record::{LostData, Record, RecordBody};
 
 #[derive(Debug, Default)]
@@ -91,12 +89,7 @@ impl LogTail {
     /// Returns the number of new records; `None` if the log was read from its beginning.
     fn read(&mut self, world: &World) -> Option<usize> {
         let identity = LogIdentity { directory: self.node.to_string(), uid: world.dir.uid(&self.node) };
-        let mut last = VecDeque::new();
-        let mut count = 0;
-        let continues = self.follower.read(&*world.dir.disk(), &identity, &mut |record| {
-            count += 1;
-            push_bounded(&mut last, record, MAX_RECORDS);
-        });
+        let NewRecords { continues, count, last } = self.follower.read(&*world.dir.disk(), &identity, MAX_RECORDS);
 
         if !continues {
             self.records = Vec::new();

@@ -33,10 +33,16 @@ pub(super) struct RateLimit {
 
 impl RateLimit {
     /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
+    #[inline]
     pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
-        if !self.has_changed {
-            return;
+        // This is asked after every event, and the answer is mostly no.
+        if self.has_changed && (is_forced || now >= self.next) {
+            self.record(now, is_forced, record);
         }
+    }
+
+    #[cold]
+    fn record(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
         if is_forced && self.forced < MAX_FORCED_BYTES {
             self.forced += record() as u64;
             self.has_changed = false;

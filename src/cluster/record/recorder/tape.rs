@@ -8,14 +8,15 @@
 //! All of it shares one budget of bytes. When that is used up, the plain samples shrink first, then the largest sample
 //! of marked operations, and last the milliseconds are joined. Each keeps a minimum.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::traffic::{TimeSeries, TrafficCounter};
 use crate::api::recording::{Activity, RecordedEvent, TimedEvent};
 use crate::cluster::push_bounded;
-use crate::types::{Time, Version};
+use crate::types::{ByToken, Time, Version, scatter};
 
 #[derive(Debug, Default)]
 pub(super) struct Tape {
@@ -23,7 +24,8 @@ pub(super) struct Tape {
     pub(super) sequence: u64,
     permanent: Vec<TimedEvent>,
     permanent_bytes: usize,
-    groups: BTreeMap<GroupId, EventGroup>,
+    /// Every message is looked up here, and most are not found.
+    groups: HashMap<GroupId, EventGroup, ByToken<0>>,
     samples: BTreeMap<Sample, SampleState>,
     /// The operations that ended last, and those that were typed last.
     recent: VecDeque<u64>,
@@ -32,11 +34,20 @@ pub(super) struct Tape {
     traffic: TrafficCounter,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum GroupId {
     Message(u32),
     Single(u64),
     Operation(u64),
+}
+
+impl Hash for GroupId {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(scatter(match *self {
+            GroupId::Message(id) => id.into(),
+            GroupId::Single(number) | GroupId::Operation(number) => !number,
+        }));
+    }
 }
 
 /// Events that stay or go together.
@@ -262,10 +273,11 @@ impl Tape {
 
     /// Finds the operation that wrote a version, if it is still there.
     pub fn writer_of(&self, version: Version) -> Option<u64> {
-        self.groups.iter().rev().find_map(|(id, group)| match id {
+        let writers = self.groups.iter().filter_map(|(id, group)| match id {
             GroupId::Operation(op) if group.version == Some(version) => Some(*op),
             _ => None,
-        })
+        });
+        writers.max()
     }
 
     pub fn count(&mut self, at: Time, activity: Activity) {

@@ -95,8 +95,9 @@ fn follower_resumes_until_merge() {
     let (log, ..) = open(&disk, small()).unwrap();
     let mut follower = LogFollower::default();
     let mut read = || {
-        let mut numbers = Vec::new();
-        (follower.read(&disk, &identity(), &mut |record| numbers.push(record.sequence)), numbers)
+        let new = follower.read(&disk, &identity(), 100);
+        assert_eq!(new.count, new.last.len());
+        (new.continues, Vec::from_iter(new.last.iter().map(|record| record.sequence)))
     };
     assert_eq!(read(), (false, (1..=60).collect()));
     for number in 61..=80 {
@@ -109,6 +110,19 @@ fn follower_resumes_until_merge() {
     let mut left = Vec::new();
     log.scan(&mut |_, record| left.push(record.sequence)).unwrap();
     assert_eq!(read(), (false, left));
+}
+
+/// The last records may lie in one segment or in several. A record follows that is cut off.
+#[test]
+fn follower_counts_the_records_that_it_skips() {
+    let disk = written(60, 400, &[]);
+    let (name, bytes) = disk.dump().into_iter().rfind(|(name, _)| name.ends_with(".wal")).unwrap();
+    disk.open(&name).unwrap().append(&bytes[record::HEADER_BYTES..][..record::FRAME_BYTES + 1]).unwrap();
+    for last in [0, 1, 2, 20] {
+        let new = LogFollower::default().read(&disk, &identity(), last);
+        assert_eq!(new.count, 60);
+        assert!(new.last.iter().map(|record| record.sequence).eq(61 - last as u64..=60), "{last}");
+    }
 }
 
 #[test]
