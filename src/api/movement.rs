@@ -81,20 +81,7 @@ impl MoveTracker {
         let new = MemberSet::new(after, copies);
         let keys = &stored.keys;
 
-        let mut moved_keys = 0;
-        let mut minimum = 0;
-        for key in keys {
-            let old_owners = old.ring.owners(key.token());
-            let new_owners = new.ring.owners(key.token());
-            moved_keys += u64::from(!old_owners.same_set(&new_owners));
-            minimum += new_owners.without(&old_owners).len() as u64;
-        }
-
-        // The report names all moved keys or none. One key more than the limit shows that there are too many.
-        let gains_replica =
-            |key: &&Key| !new.ring.owners(key.token()).without(&old.ring.owners(key.token())).is_empty();
-        let mut named_keys: Vec<Vec<u8>> =
-            keys.iter().filter(gains_replica).take(NAMED_KEYS + 1).map(|key| key.bytes().to_vec()).collect();
+        let KeyMoves { moved_keys, minimum, mut named_keys, modulo_moved, primaries } = old.moves_to(&new, keys);
         named_keys.sort_unstable();
 
         let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
@@ -109,7 +96,6 @@ impl MoveTracker {
 
         let copies_before: u64 = stored.copies.values().sum();
         let copies_after = (keys.len() * after.len().min(copies.into())) as u64;
-        let primaries = old.primary_moves(&new, keys);
         let expected = RingChangeReport {
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
@@ -118,7 +104,7 @@ impl MoveTracker {
             minimum,
             copies: copies_before.max(copies_after),
             fair_share,
-            modulo_moved: old.modulo_moves(&new, keys),
+            modulo_moved,
             new_primaries: placement_matters.then(|| primaries.totals()),
             ..RingChangeReport::default()
         };
@@ -176,8 +162,9 @@ impl MoveTracker {
         if self.has_grown(stored) {
             // The figures stand side by side, so all of them must count the same keys.
             report.copies = stored.copies.values().sum();
-            report.modulo_moved = self.before.modulo_moves(&self.after, &stored.keys);
-            report.new_primaries = report.new_primaries.map(|_| self.primary_moves(stored).totals());
+            let moves = self.before.moves_to(&self.after, &stored.keys);
+            report.modulo_moved = moves.modulo_moved;
+            report.new_primaries = report.new_primaries.map(|_| moves.primaries.totals());
         }
 
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
@@ -222,7 +209,7 @@ impl MoveTracker {
     /// Counts the keys of the [report](MoveTracker::report) by their old and new primary.
     pub fn primary_moves(&self, stored: &StoredKeys) -> PrimaryMoves {
         if self.has_grown(stored) {
-            self.before.primary_moves(&self.after, &stored.keys)
+            self.before.moves_to(&self.after, &stored.keys).primaries
         } else {
             self.primaries.clone()
         }
@@ -265,7 +252,8 @@ impl MemberSet {
     /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
     fn by_modulo(&self, key: &Key) -> Replicas {
         let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
-        self.members.iter().cycle().skip(first as usize).take(self.copies).map(|member| member.id).collect()
+        let (before, from) = self.members.split_at(first as usize);
+        from.iter().chain(before).take(self.copies).map(|member| member.id).collect()
     }
 
     /// Returns the primaries of a key here and `after`: first on the ring, then with `hash mod N` placement.
@@ -275,19 +263,42 @@ impl MemberSet {
         Some([on_ring, pair(self.by_modulo(key), after.by_modulo(key))?])
     }
 
-    fn primary_moves(&self, after: &MemberSet, keys: &[Key]) -> PrimaryMoves {
-        let mut moves = PrimaryMoves::default();
-        for [on_ring, by_modulo] in keys.iter().filter_map(|key| self.primaries(after, key)) {
-            *moves.on_ring.entry(on_ring).or_default() += 1;
-            *moves.by_modulo.entry(by_modulo).or_default() += 1;
+    /// Counts the moves of `keys` from these members to those `after`.
+    fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
+        let mut moves = KeyMoves::default();
+        let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas| {
+            if let ([old, ..], [new, ..]) = (old.as_slice(), new.as_slice()) {
+                *pairs.entry((*old, *new)).or_default() += 1;
+            }
+        };
+        let gained = |old: Replicas, new: Replicas| new.as_slice().iter().filter(|node| !old.contains(**node)).count();
+        for key in keys {
+            let [old, new] = [self, after].map(|members| members.ring.owners(key.token()));
+            let copies = gained(old, new);
+            moves.moved_keys += u64::from(copies > 0 || old.len() != new.len());
+            moves.minimum += copies as u64;
+            count(&mut moves.primaries.on_ring, old, new);
+            // The report names all moved keys or none. One key more than the limit shows that there are too many.
+            if copies > 0 && moves.named_keys.len() <= NAMED_KEYS {
+                moves.named_keys.push(key.bytes().to_vec());
+            }
+
+            let [old, new] = [self, after].map(|members| members.by_modulo(key));
+            moves.modulo_moved += gained(old, new) as u64;
+            count(&mut moves.primaries.by_modulo, old, new);
         }
         moves
     }
+}
 
-    /// Returns the number of copies of `keys` that `hash mod N` placement would move.
-    fn modulo_moves(&self, after: &MemberSet, keys: &[Key]) -> u64 {
-        keys.iter().map(|key| after.by_modulo(key).without(&self.by_modulo(key)).len() as u64).sum()
-    }
+/// The effect of a change on some keys. The fields are as in [`RingChangeReport`].
+#[derive(Default)]
+struct KeyMoves {
+    moved_keys: u64,
+    minimum: u64,
+    named_keys: Vec<Vec<u8>>,
+    modulo_moved: u64,
+    primaries: PrimaryMoves,
 }
 
 /// Reads a node's value of a key.

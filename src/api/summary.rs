@@ -15,7 +15,7 @@ use crate::types::{Entry, Epoch, Key, NodeId, Time};
 /// The keys on the nodes that are up.
 #[derive(Debug, Default)]
 pub struct StoredKeys {
-    /// Distinct keys with a visible value, in (token, key) order.
+    /// Distinct keys with a visible value, in no order.
     pub keys: Vec<Key>,
     /// The number of copies with a visible value on each node.
     pub copies: BTreeMap<NodeId, u64>,

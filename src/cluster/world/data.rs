@@ -7,6 +7,7 @@ use crate::api::{Error, Placement, StoredKeys};
 use crate::node::{MergedScan, hide_cleared, list_page};
 use crate::protocol::transaction::is_committed;
 use crate::storage::StorageError;
+use crate::storage::key_map::KeyMap;
 use crate::storage::store::KeyListing;
 use crate::types::{Entry, Key, KeyCounts, NodeId, Token, TokenRange, Value, Version};
 
@@ -38,7 +39,6 @@ impl World {
             None => self.stored_keys().keys,
         };
 
-        // The stores list keys in the order of their tokens.
         let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
         keys.sort_unstable();
         Ok(keys)
@@ -98,21 +98,23 @@ impl World {
         let stores = Vec::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
         // All stores have the same shards. The listings of one shard fit into the processor's cache.
         for range in stores.iter().take(1).flat_map(|(_, store)| store.shard_ranges()) {
-            let mut listings = Vec::new();
+            let mut newest = KeyMap::default();
             for (id, store) in &stores {
                 let mut listing = store.list_unsorted(range, self.now);
                 hide_cleared(&mut listing, &self.topology);
                 *stored.copies.entry(*id).or_default() += listing.iter().filter(|listed| listed.visible).count() as u64;
-                listings.append(&mut listing);
+                for listed in listing {
+                    let known = newest.get_or_insert_with(&listed.key, || listed.clone());
+                    if (known.version, known.visible, known.has_intent)
+                        < (listed.version, listed.visible, listed.has_intent)
+                    {
+                        *known = listed;
+                    }
+                }
             }
 
             // Tombstones are dropped only now, so that one hides the older values on other nodes.
-            listings.sort_unstable_by_key(|listed| listed.key.token());
-            for same_token in listings.chunk_by_mut(|one, other| one.key.token() == other.key.token()) {
-                same_token.sort_unstable();
-            }
-            let newest = listings.chunk_by(|one, other| one.key == other.key).filter_map(<[_]>::last);
-            stored.keys.extend(newest.filter(|listed| self.has_value(listed)).map(|listed| listed.key.clone()));
+            stored.keys.extend(newest.iter().filter(|(_, listed)| self.has_value(listed)).map(|(key, _)| key.clone()));
         }
         stored
     }
