@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::internals::storage::cache::{Cache, CacheIndex};
+use kvsim::internals::storage::cache::{Cache, CacheIndex, CacheLimit};
 use kvsim::internals::types::{Key, Value, Version};
 
 fn keys(from: u32, count: u32) -> Vec<Key> {
@@ -16,7 +16,7 @@ fn cache(criterion: &mut Criterion) {
     group.throughput(Throughput::Elements(1));
     for entries in [1_000_u32, 100_000] {
         let value: Value = Arc::from([7; 100].as_slice());
-        let cache = Cache::new(entries as usize);
+        let cache = Cache::new(CacheLimit::Entries(entries as usize));
         // Shards fill unevenly: half of the capacity stays in whole.
         let place = |key: Key| (cache.put(&key, Version::ZERO, value.clone()), key);
         let held: Vec<(CacheIndex, Key)> = keys(0, entries / 2).into_iter().map(place).collect();

@@ -6,6 +6,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
+use kvsim::internals::storage::cache::CacheLimit;
 use kvsim::internals::storage::disk::MemoryDisk;
 use kvsim::internals::storage::log::{LogIdentity, LogOptions};
 use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
@@ -16,7 +17,7 @@ const KEYS: u64 = 100_000;
 
 fn open(cache_entries: usize) -> Store {
     let identity = LogIdentity { directory: "node1".to_owned(), uid: 1 };
-    let options = StoreOptions { log: LogOptions::default(), cache_entries, shards: 1_024 };
+    let options = StoreOptions { log: LogOptions::default(), cache: CacheLimit::Entries(cache_entries), shards: 1_024 };
     Store::open(Arc::new(MemoryDisk::new()), identity, options).expect("an empty disk opens").0
 }
 

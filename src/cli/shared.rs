@@ -40,9 +40,9 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
     pub(super) vnodes: Option<u16>,
 
-    /// Cache size per node, in values
-    #[arg(long, value_name = "N", global = true, default_value_t = 1_000, value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
-    cache_entries: u32,
+    /// Cache size per node, in values [default: 1000; 32 MiB for serve --fast]
+    #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
+    cache_entries: Option<u32>,
 
     /// When to sync logs to disk; interval means every 100 ms
     #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name))]
@@ -130,7 +130,7 @@ impl SharedFlags {
         ClusterConfig {
             replicas: self.replicas.unwrap_or(defaults.replicas),
             vnodes: self.vnodes.unwrap_or(defaults.vnodes),
-            cache_entries: self.cache_entries as usize,
+            cache_entries: self.cache_entries.map_or(defaults.cache_entries, |entries| entries as usize),
             sync: self.sync,
             levels: Levels {
                 read: self.read.or(self.consistency).unwrap_or_default(),
@@ -205,6 +205,7 @@ impl SharedFlags {
             data_dir: self.directory(None),
             copies: self.replicas,
             vnodes: self.vnodes,
+            limits_cache_entries: self.cache_entries.is_some(),
             config,
         }
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::settings::StoreSettings;
 use super::{Error, KeyValueStore, open};
 use crate::api::Error as ClusterError;
+use crate::storage::cache::CacheLimit;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 
@@ -21,7 +22,7 @@ use crate::types::{Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 ///     .replicas(3)
 ///     .read_level(Level::One)
 ///     .write_level(Level::All)
-///     .cache_entries(10_000)
+///     .cache_bytes(256 << 20)
 ///     .build()?;
 /// # Ok::<(), kvsim::Error>(())
 /// ```
@@ -80,10 +81,16 @@ impl Builder {
         Builder { directory: Some(path.into()), ..self }
     }
 
-    /// Sets the number of values in each server's LRU cache: by default 1,000; 0 turns it off.
-    /// A read that misses it reads the log once.
+    /// Limits each server's LRU cache to so many bytes: by default 32 MiB; 0 turns it off. A value counts with 96 bytes
+    /// more than its length. A read that misses the cache reads the log once.
+    pub fn cache_bytes(mut self, bytes: usize) -> Builder {
+        self.settings.cache = CacheLimit::Bytes(bytes);
+        self
+    }
+
+    /// Limits each server's cache to so many values, whatever their size, in place of [`Builder::cache_bytes`].
     pub fn cache_entries(mut self, entries: usize) -> Builder {
-        self.settings.cache_entries = entries;
+        self.settings.cache = CacheLimit::Entries(entries);
         self
     }
 

@@ -1,5 +1,6 @@
 //! The settings of an open store, and their defaults.
 
+use crate::storage::cache::CacheLimit;
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
 use crate::types::{DEFAULT_MAX_VALUE, Level};
@@ -9,7 +10,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level};
 pub struct StoreSettings {
     pub tokens: u16,
     pub copies: u8,
-    pub cache_entries: usize,
+    pub cache: CacheLimit,
     pub sync: SyncPolicy,
     pub read_level: Level,
     pub write_level: Level,
@@ -26,7 +27,7 @@ impl Default for StoreSettings {
         StoreSettings {
             tokens: 150,
             copies: 3,
-            cache_entries: 1_000,
+            cache: CacheLimit::Bytes(32 << 20),
             sync: SyncPolicy::default(),
             read_level: Level::default(),
             write_level: Level::default(),
@@ -43,7 +44,7 @@ impl StoreSettings {
     pub fn store(&self) -> StoreOptions {
         StoreOptions {
             log: LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix },
-            cache_entries: self.cache_entries,
+            cache: self.cache,
             shards: SHARDS,
         }
     }

@@ -14,6 +14,7 @@ use crate::protocol::operation::{Outcome, RETRY_EVERY, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
 use crate::ring::topology::{Need, TopologyCache, founding_voters};
+use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::types::rng::Rng;
@@ -116,7 +117,7 @@ impl Net {
             id: NodeId(id),
             label: format!("node{id}").into(),
             uid: 1,
-            store: StoreOptions { log, cache_entries: 10, shards: 4 },
+            store: StoreOptions { log, cache: CacheLimit::Entries(10), shards: 4 },
             opened: None,
             topology,
             contact: None,

@@ -111,6 +111,8 @@ pub struct ServeSettings {
     pub copies: Option<u8>,
     /// The number of virtual nodes of each node, if it was given.
     pub vnodes: Option<u16>,
+    /// True if the number of cached values was given. Otherwise the embedded store limits its caches by bytes.
+    pub limits_cache_entries: bool,
     /// The configuration of the cluster. The embedded store ignores the timeout, the seed and the latency.
     pub config: ClusterConfig,
 }
@@ -252,7 +254,6 @@ fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result
 fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
     let config = &settings.config;
     let mut builder = KeyValueStore::builder()
-        .cache_entries(config.cache_entries)
         .sync(config.sync)
         .read_level(config.levels.read)
         .write_level(config.levels.write)
@@ -260,6 +261,9 @@ fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
         .recover_prefix(config.recover_prefix);
     if let Some(path) = &settings.data_dir {
         builder = builder.directory(path);
+    }
+    if settings.limits_cache_entries {
+        builder = builder.cache_entries(config.cache_entries);
     }
     if let Some(copies) = settings.copies {
         builder = builder.replicas(copies);

@@ -12,11 +12,12 @@
 //! Only a read adds a value. A write replaces a cached value but adds none, so writes evict nothing, and only the
 //! replicas that are asked for a value cache it.
 //!
-//! The capacity counts values, not bytes. The cache does not know which version is the newest: the store changes it
-//! under the lock of the table's shard. A value whose index is lost stays until it is evicted.
+//! The [limit](CacheLimit) counts values or bytes. The cache does not know which version is the newest: the store changes
+//! it under the lock of the table's shard. A value whose index is lost stays until it is evicted.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
 use std::mem::{self, offset_of};
 
 use super::cache_line::{CacheLine, LINE_BYTES, prefetch_bytes};
@@ -36,12 +37,46 @@ impl CacheIndex {
     pub const NONE: CacheIndex = CacheIndex(u32::MAX);
 }
 
+/// The size of a cache.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CacheLimit {
+    /// At most this many values.
+    Entries(usize),
+    /// At most this many bytes. Each value counts with the memory that the cache needs for it.
+    Bytes(usize),
+}
+
+impl CacheLimit {
+    /// Returns the number of values or bytes.
+    pub fn capacity(self) -> usize {
+        let (CacheLimit::Entries(capacity) | CacheLimit::Bytes(capacity)) = self;
+        capacity
+    }
+
+    /// Returns the part of the capacity that `value` takes.
+    pub fn weight(self, value: &[u8]) -> usize {
+        match self {
+            CacheLimit::Entries(_) => 1,
+            CacheLimit::Bytes(_) => ENTRY_BYTES + value.len(),
+        }
+    }
+
+    fn shards(self) -> usize {
+        let shards = match self {
+            CacheLimit::Entries(entries) if entries < SHARDED_FROM => 1,
+            CacheLimit::Entries(entries) => entries / SHARD_VALUES,
+            CacheLimit::Bytes(bytes) => bytes / SHARD_BYTES,
+        };
+        1 << shards.clamp(1, MAX_SHARDS).ilog2()
+    }
+}
+
 /// A bounded set of values, each found by its key, version and index. It is thread-safe.
 #[derive(Debug)]
 pub struct Cache {
     /// Their number is a power of two.
     shards: Box<[CacheLine<Mutex<CacheShard>>]>,
-    capacity: usize,
+    limit: CacheLimit,
 }
 
 /// The counters of a cache.
@@ -56,13 +91,14 @@ pub struct CacheStats {
 }
 
 impl Cache {
-    /// Creates a cache for at most `capacity` values, which may be 0. Memory is allocated as values arrive.
-    pub fn new(capacity: usize) -> Cache {
-        let count = if capacity < SHARDED_FROM { 1 } else { 1 << (capacity / SHARD_VALUES).min(MAX_SHARDS).ilog2() };
+    /// Creates an empty cache. Its capacity may be 0. Memory is allocated as values arrive.
+    pub fn new(limit: CacheLimit) -> Cache {
+        let capacity = limit.capacity();
+        let count = limit.shards();
         // The first shards take the remainder, so that the shares add up to the capacity.
         let share = |index: usize| (capacity / count + usize::from(index < capacity % count)).min(u32::MAX as usize);
         let shard = |index| CacheLine(Mutex::new(CacheShard { capacity: share(index), ..CacheShard::default() }));
-        Cache { shards: (0..count).map(shard).collect(), capacity }
+        Cache { shards: (0..count).map(shard).collect(), limit }
     }
 
     /// Returns the value of this version if it is still at `index`, and marks it as used. Counts a hit or a miss.
@@ -81,20 +117,21 @@ impl Cache {
         self.shard(key).find((key.token(), version), index)?.value.clone().map(|(_, value)| value)
     }
 
-    /// Adds the value of a key that has none in the cache, and returns its index. If full, evicts the least recently used.
+    /// Adds the value of a key that has none in the cache, and returns its index. It evicts the least recently used values
+    /// to make room. A value that is larger than its shard is not cached.
     pub fn put(&self, key: &Key, version: Version, value: Value) -> CacheIndex {
-        if self.capacity == 0 {
+        let weight = self.limit.weight(&value);
+        let mut shard = self.shard(key);
+        if weight > shard.capacity {
             return CacheIndex::NONE;
         }
 
-        let mut shard = self.shard(key);
-        let index = shard.vacate();
-        shard.clock += 1;
-        let entry = CacheEntry { used: shard.clock, value: Some(((key.token(), version), value)) };
-        let _evicted = mem::replace(&mut shard.entries[index as usize].0, entry);
+        shard.weight += weight;
+        let _evicted = shard.evict(self.limit);
+        let index = shard.insert((key.token(), version), value);
         // The evicted value is freed after the lock is released.
         drop(shard);
-        CacheIndex(index)
+        index
     }
 
     /// Replaces the version `old` by `new` if it is still at `index`, and marks it as used. Returns the new index.
@@ -105,6 +142,12 @@ impl Cache {
 
         // `value` is a parameter, so whatever it holds in the end is freed after the lock is released.
         let mut shard = self.shard(key);
+        let weight = self.limit.weight(&value);
+        if weight > shard.capacity {
+            drop(shard);
+            self.remove(key, old, index);
+            return CacheIndex::NONE;
+        }
         let Some(((_, version), cached)) = shard.touch((key.token(), old), index) else { return CacheIndex::NONE };
         *version = new;
 
@@ -115,17 +158,20 @@ impl Cache {
             bytes.copy_from_slice(&value);
         } else {
             mem::swap(cached, &mut value);
+            shard.weight = shard.weight + weight - self.limit.weight(&value);
+            shard.evict(self.limit);
         }
         index
     }
 
     /// Removes the value of this version if it is still at `index`.
     pub fn remove(&self, key: &Key, version: Version, index: CacheIndex) {
-        let mut shard = self.shard(key);
-        let removed = shard.find((key.token(), version), index).and_then(|entry| entry.value.take());
-        if removed.is_some() {
-            shard.free.push(index.0);
+        if index == CacheIndex::NONE {
+            return;
         }
+        let mut shard = self.shard(key);
+        let is_there = shard.find((key.token(), version), index).is_some();
+        let _removed = is_there.then(|| shard.take(index.0, self.limit));
         // The value is freed after the lock is released.
         drop(shard);
     }
@@ -135,9 +181,9 @@ impl Cache {
         self.shard(key).misses += 1;
     }
 
-    /// Returns the maximum number of values.
-    pub fn capacity(&self) -> usize {
-        self.capacity
+    /// Returns the limit that it was created with.
+    pub fn limit(&self) -> CacheLimit {
+        self.limit
     }
 
     /// Returns the counters, in O(shards).
@@ -192,14 +238,16 @@ impl Cache {
 #[repr(C)]
 struct CacheShard {
     entries: Vec<CacheLine<CacheEntry>>,
-    /// Counts uses, so that each has its own time. No use has the time 0.
+    /// Counts uses, so that each has its own time.
     clock: u64,
     hits: u64,
     misses: u64,
     capacity: usize,
+    /// The sum of the values' [weights](CacheLimit::weight).
+    weight: usize,
     /// The indices of the entries without a value.
     free: Vec<u32>,
-    /// The index of each entry, with a time at which it was used. It may have been used again since.
+    /// The index of each entry that `is_ordered`, with a time at which it was used. It may have been used again since.
     order: BinaryHeap<Reverse<(u64, u32)>>,
 }
 
@@ -209,6 +257,8 @@ const _: () = assert!(offset_of!(CacheShard, capacity) <= LINE_BYTES - 8);
 #[derive(Debug, Default)]
 struct CacheEntry {
     used: u64,
+    /// True if it is in the shard's `order`. An entry stays there when its value is removed.
+    is_ordered: bool,
     value: Option<(CacheTag, Value)>,
 }
 
@@ -236,39 +286,58 @@ impl CacheShard {
         entry.value.as_mut()
     }
 
-    /// Returns the entry for another value: a free one, a new one, or the least recently used if the shard is full.
-    fn vacate(&mut self) -> u32 {
-        if self.len() < self.capacity {
-            if let Some(index) = self.free.pop() {
-                return index;
-            }
-            let index = self.entries.len() as u32;
+    /// Puts a value into a free entry or a new one, as the most recently used. The caller has added its weight.
+    fn insert(&mut self, tag: CacheTag, value: Value) -> CacheIndex {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.entries.push(CacheLine::default());
-            // No use has the time 0, so the next eviction looks up the real time.
-            self.order.push(Reverse((0, index)));
-            return index;
+            self.entries.len() as u32 - 1
+        });
+        self.clock += 1;
+        let entry = CacheEntry { used: self.clock, is_ordered: true, value: Some((tag, value)) };
+        if !mem::replace(&mut self.entries[index as usize].0, entry).is_ordered {
+            self.order.push(Reverse((self.clock, index)));
         }
+        CacheIndex(index)
+    }
 
-        // Times only grow. So if the heap's oldest time is up to date, its entry is the oldest of all.
-        loop {
-            #[expect(clippy::expect_used, reason = "every entry is in the heap")]
-            let mut oldest = self.order.peek_mut().expect("a full shard has entries");
-            let Reverse((time, index)) = &mut *oldest;
-            let used = self.entries[*index as usize].0.used;
-            if *time == used {
-                return *index;
+    /// Frees an entry, and returns its value.
+    fn take(&mut self, index: u32, limit: CacheLimit) -> Option<Value> {
+        let (_, value) = self.entries[index as usize].0.value.take()?;
+        self.weight -= limit.weight(&value);
+        self.free.push(index);
+        Some(value)
+    }
+
+    /// Evicts the least recently used values until the rest fits. Returns the last of them.
+    fn evict(&mut self, limit: CacheLimit) -> Option<Value> {
+        let mut evicted = None;
+        while self.weight > self.capacity {
+            let mut oldest = self.order.peek_mut()?;
+            let Reverse((time, index)) = *oldest;
+            let CacheLine(entry) = &mut self.entries[index as usize];
+            // Times only grow. So if the heap's oldest time is up to date, its entry is the oldest of all.
+            if time == entry.used {
+                PeekMut::pop(oldest);
+                entry.is_ordered = false;
+                evicted = self.take(index, limit);
+            } else {
+                // The heap moves the corrected entry to its place when `oldest` is dropped.
+                *oldest = Reverse((entry.used, index));
             }
-            // The heap moves the corrected entry to its place when `oldest` is dropped.
-            *time = used;
         }
+        evicted
     }
 }
 
+/// The memory of a value beside its bytes: its entry, its place in the heap, and the header of its allocation.
+const ENTRY_BYTES: usize = LINE_BYTES + 32;
+/// The smallest shard of a cache that counts bytes, if it has several. The largest value of the default settings fits.
+const SHARD_BYTES: usize = 2 << 20;
 /// A cache with a smaller capacity has one shard, and so an exact order of eviction.
 const SHARDED_FROM: usize = 4_096;
 /// The smallest capacity of a shard. Smaller ones would fill up by chance while others have room.
 const SHARD_VALUES: usize = 1_024;
 /// Enough that the threads of a large machine rarely contend.
 const MAX_SHARDS: usize = 64;
-/// The token's high bits choose the table's shard, and its low bits a bucket there. The middle bits are free and uniform.
+/// The token's high bits choose the table's shard, and its low bits a cell there. The middle bits are free and uniform.
 const SHARD_BITS_FROM: u32 = 40;

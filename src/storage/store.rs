@@ -24,7 +24,7 @@
 //! failed commit the table is ahead of the disk. The log then acknowledges nothing more, and a restart goes back to what
 //! the disk has.
 
-use super::cache::{Cache, CacheIndex};
+use super::cache::{Cache, CacheIndex, CacheLimit};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
 use super::record::{HEADER_BYTES, LostData, RecordBody, format_of};
@@ -54,8 +54,8 @@ mod tests;
 pub struct StoreOptions {
     /// The settings of its log.
     pub log: LogOptions,
-    /// The capacity of the cache, in values.
-    pub cache_entries: usize,
+    /// The size of the cache.
+    pub cache: CacheLimit,
     /// The number of the table's shards, a power of two: 256 if many threads write, 16 if one does.
     pub shards: usize,
 }
@@ -294,7 +294,7 @@ impl Store {
     /// Prefetches the cache entry of `key`, and returns its index. It waits for the second step.
     #[inline]
     pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
-        if self.cache.capacity() == 0 {
+        if self.cache.limit().capacity() == 0 {
             return CacheIndex::NONE;
         }
         let slot = self.table.lock(key.token()).get(key);

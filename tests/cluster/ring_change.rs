@@ -10,6 +10,7 @@ use kvsim::internals::NaiveRing;
 use kvsim::internals::node::{Durability, Replica};
 use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim::internals::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange, TransferStats};
+use kvsim::internals::storage::cache::CacheLimit;
 use kvsim::internals::storage::disk::{Disk, MemoryDisk};
 use kvsim::internals::storage::log::{LogOptions, SyncPolicy};
 use kvsim::internals::storage::store::StoreOptions;
@@ -65,7 +66,7 @@ impl World {
 
     fn open(&mut self, node: NodeId, topology: Arc<Topology>) {
         let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, recover_prefix: false };
-        let options = StoreOptions { log, cache_entries: 100, shards: 16 };
+        let options = StoreOptions { log, cache: CacheLimit::Entries(100), shards: 16 };
         let label = format!("n{}", node.0);
         self.disk.create_dir(&label).unwrap();
         let opened = Replica::open(Arc::clone(&self.disk), node, &label, u64::from(node.0), options, topology);

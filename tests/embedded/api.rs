@@ -363,6 +363,21 @@ fn stats_add_up() {
 }
 
 #[test]
+fn cache_is_limited_by_bytes() {
+    let hits = |builder: kvsim::Builder| {
+        let store = builder.build().unwrap();
+        store.add_server("node1").unwrap();
+        let keys = || (0..2_000).map(|i| format!("key{i}"));
+        store.set_many(keys().map(|key| (key, "four"))).unwrap();
+        store.get_many(keys().chain(keys().rev())).unwrap();
+        store.stats().servers[0].cache_hits
+    };
+    assert_eq!(hits(KeyValueStore::builder()), 2_000);
+    assert_eq!(hits(KeyValueStore::builder().cache_bytes(10_000)), 100);
+    assert_eq!(hits(KeyValueStore::builder().cache_entries(7)), 7);
+}
+
+#[test]
 fn clear_data_keeps_servers_unlike_clear() {
     let store = store_with(3);
     store.set_many((0..50).map(|i| (format!("key{i}"), "x"))).unwrap();

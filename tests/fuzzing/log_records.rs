@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvsim::SyncPolicy;
 use kvsim::internals::storage::StorageError;
+use kvsim::internals::storage::cache::CacheLimit;
 use kvsim::internals::storage::disk::MemoryDisk;
 use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use kvsim::internals::storage::record::{self, FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader};
@@ -211,6 +212,6 @@ fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(LogRecovery, Vec<Rec
 }
 
 fn store(disk: &MemoryDisk) -> Store {
-    let options = StoreOptions { log: options(false), cache_entries: 4, shards: 4 };
+    let options = StoreOptions { log: options(false), cache: CacheLimit::Entries(4), shards: 4 };
     Store::open(Arc::new(disk.clone()), identity(), options).expect("a log that was opened").0
 }

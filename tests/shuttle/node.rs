@@ -7,6 +7,7 @@ use kvsim::internals::embedded::inline::InlineDriver;
 use kvsim::internals::node::Replica;
 use kvsim::internals::protocol::message::{Origin, Refusal, Request};
 use kvsim::internals::protocol::operation::Outcome;
+use kvsim::internals::storage::cache::CacheLimit;
 use kvsim::internals::storage::disk::{Disk, MemoryDisk};
 use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
 use kvsim::internals::storage::record::{Record, RecordBody};
@@ -250,7 +251,7 @@ fn open_replica(disk: &MemoryDisk, node: NodeId, sync: SyncPolicy, topology: &Ar
 }
 
 fn store_options(sync: SyncPolicy) -> StoreOptions {
-    StoreOptions { log: log_options(sync), cache_entries: 2, shards: 2 }
+    StoreOptions { log: log_options(sync), cache: CacheLimit::Entries(2), shards: 2 }
 }
 
 /// A segment takes three records or so.

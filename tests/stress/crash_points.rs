@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use kvsim::SyncPolicy;
 use kvsim::internals::storage::StorageError;
+use kvsim::internals::storage::cache::CacheLimit;
 use kvsim::internals::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
 use kvsim::internals::storage::record::{HEADER_BYTES, Record};
@@ -364,7 +365,7 @@ fn identity() -> LogIdentity {
 }
 
 fn options(sync: SyncPolicy, segment_bytes: u32, recover_prefix: bool) -> StoreOptions {
-    StoreOptions { log: LogOptions { sync, segment_bytes, recover_prefix }, cache_entries: 4, shards: 4 }
+    StoreOptions { log: LogOptions { sync, segment_bytes, recover_prefix }, cache: CacheLimit::Entries(4), shards: 4 }
 }
 
 fn key(number: u64) -> Key {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::api::Error;
 use crate::cluster::{Backing, ClusterConfig};
 use crate::storage::StorageError;
+use crate::storage::cache::CacheLimit;
 use crate::storage::directory::{ClockKind, Directory, Manifest, Note, log_identity};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use crate::storage::log::LogOptions;
@@ -32,7 +33,7 @@ impl ClusterConfig {
     pub(crate) fn store_options(&self) -> StoreOptions {
         let log =
             LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
-        StoreOptions { log, cache_entries: self.cache_entries, shards: self.table_shards }
+        StoreOptions { log, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
     }
 }
 

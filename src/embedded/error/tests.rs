@@ -9,6 +9,7 @@ use super::*;
 use crate::embedded::KeyValueStore;
 use crate::embedded::inner::StoreInner;
 use crate::embedded::settings::StoreSettings;
+use crate::storage::cache::CacheLimit;
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;
@@ -122,8 +123,12 @@ fn spoil(file: &Path) {
 fn disks() -> Vec<Error> {
     let failing = |fail: &dyn Fn(&FaultyDisk), call: &dyn Fn(&KeyValueStore) -> Error| {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let options =
-            StoreSettings { tokens: 8, cache_entries: 0, sync: SyncPolicy::Always, ..StoreSettings::default() };
+        let options = StoreSettings {
+            tokens: 8,
+            cache: CacheLimit::Entries(0),
+            sync: SyncPolicy::Always,
+            ..StoreSettings::default()
+        };
         let store = KeyValueStore::start(StoreInner::new(options, Arc::clone(&disk) as Arc<dyn Disk>, None));
         for server in ["ann", "bob"] {
             store.add_server(server).unwrap();

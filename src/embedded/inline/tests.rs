@@ -8,6 +8,7 @@ use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange};
 use crate::ring::Member;
 use crate::ring::topology::{Stage, TopologyRecord};
+use crate::storage::cache::CacheLimit;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
@@ -39,7 +40,7 @@ impl Cluster {
         let id = topology.record().next_node;
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let log = LogOptions { sync: SyncPolicy::Never, ..LogOptions::default() };
-        let options = StoreOptions { log, cache_entries: 100, shards: 4 };
+        let options = StoreOptions { log, cache: CacheLimit::Entries(100), shards: 4 };
         let label = format!("node{}", id.0);
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
         let (replica, _) = Replica::open(home, id, &label, 1, options, Arc::clone(&topology)).unwrap();

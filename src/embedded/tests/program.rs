@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use crate::embedded::settings::StoreSettings;
+use crate::storage::cache::CacheLimit;
 use crate::storage::disk::CrashEffect;
 use crate::storage::log::SyncPolicy;
 use crate::types::Level;
@@ -122,11 +123,12 @@ pub fn settings() -> impl Strategy<Value = StoreSettings> {
     // With each of these a read sees every acknowledged write.
     let levels = select(&[(Level::Quorum, Level::Quorum), (Level::One, Level::All), (Level::All, Level::One)]);
     let segment_bytes = select(&[400, 1_500, 1 << 20]);
-    (sync, levels, 1..=4_u8, 0..4_usize, segment_bytes).prop_map(
-        |(sync, (read_level, write_level), copies, cache_entries, segment_bytes)| StoreSettings {
+    let cache = prop_oneof![(0..4_usize).prop_map(CacheLimit::Entries), (0..400_usize).prop_map(CacheLimit::Bytes)];
+    (sync, levels, 1..=4_u8, cache, segment_bytes).prop_map(
+        |(sync, (read_level, write_level), copies, cache, segment_bytes)| StoreSettings {
             tokens: VNODES,
             copies,
-            cache_entries,
+            cache,
             sync,
             read_level,
             write_level,

@@ -23,6 +23,7 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyCache, TopologyRecord};
 use crate::storage::StorageError;
+use crate::storage::cache::CacheLimit;
 use crate::storage::directory::{ClockKind, Directory, LogSummary, Manifest, Note};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogOptions};
@@ -175,7 +176,7 @@ impl NodeDir {
             id,
             label: Arc::clone(&self.label),
             uid: self.directory.log_identity(&self.label).uid,
-            store: StoreOptions { log: self.log_options(), cache_entries, shards: SHARDS },
+            store: StoreOptions { log: self.log_options(), cache: CacheLimit::Entries(cache_entries), shards: SHARDS },
             opened: None,
             topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,

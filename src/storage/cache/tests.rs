@@ -28,7 +28,7 @@ struct Placed {
 
 impl Placed {
     fn new(capacity: usize) -> Placed {
-        Placed { cache: Cache::new(capacity), places: BTreeMap::new() }
+        Placed { cache: Cache::new(CacheLimit::Entries(capacity)), places: BTreeMap::new() }
     }
 
     fn place(&self, key: &Key) -> (Version, CacheIndex) {
@@ -82,6 +82,7 @@ impl Placed {
 #[derive(Default)]
 struct Naive {
     capacity: usize,
+    counts_bytes: bool,
     held: Vec<(Key, Value)>,
     hits: u64,
     misses: u64,
@@ -107,8 +108,16 @@ impl Naive {
 
     fn put(&mut self, key: &Key, value: Value) {
         self.take(key);
-        self.held.insert(0, (key.clone(), value));
-        self.held.truncate(self.capacity);
+        let weight = |value: &Value| if self.counts_bytes { 96 + value.len() } else { 1 };
+        if weight(&value) <= self.capacity {
+            self.held.insert(0, (key.clone(), value));
+        }
+        if !self.counts_bytes {
+            return self.held.truncate(self.capacity);
+        }
+        while self.held.iter().map(|(_, value)| weight(value)).sum::<usize>() > self.capacity {
+            self.held.pop();
+        }
     }
 }
 
@@ -134,9 +143,19 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn small_cache_matches_naive_lru(capacity in 0_usize..9, actions in prop::collection::vec(action(16), 0..200)) {
+    fn small_cache_matches_naive_lru(
+        capacity in 0_usize..9,
+        counts_bytes: bool,
+        actions in prop::collection::vec(action(16), 0..200),
+    ) {
         let mut cache = Placed::new(capacity);
         let mut naive = Naive { capacity, ..Naive::default() };
+        if counts_bytes {
+            naive = Naive { capacity: 80 * capacity, counts_bytes, ..naive };
+            cache.cache = Cache::new(CacheLimit::Bytes(naive.capacity));
+        }
+        // Some values are larger than the whole cache.
+        let value = |number: u64| Value::from(vec![number as u8; (number % 5 * 60) as usize]);
         for action in actions {
             match action {
                 Action::Get(k) => prop_assert_eq!(cache.get(&key(k)), naive.get(&key(k))),
@@ -195,9 +214,9 @@ fn each_shard_matches_naive_lru() {
 fn shard_count_scales_with_capacity() {
     let cases = [(0, 1), (1, 1), (4_095, 1), (4_096, 4), (8_191, 4), (8_192, 8), (65_536, 64), (usize::MAX, 64)];
     for (entries, shards) in cases {
-        let cache = Cache::new(entries);
+        let cache = Cache::new(CacheLimit::Entries(entries));
         assert_eq!(cache.shards.len(), shards, "{entries} entries");
-        assert_eq!(cache.capacity(), entries);
+        assert_eq!(cache.limit().capacity(), entries);
         assert_eq!(cache.stats().entries, 0);
     }
 }
@@ -227,7 +246,7 @@ fn removed_or_replaced_value_is_freed() {
 
 #[test]
 fn stale_cache_index_misses() {
-    let cache = Cache::new(1);
+    let cache = Cache::new(CacheLimit::Entries(1));
     let place = cache.put(&key(1), version(1), value(1));
     assert_eq!(cache.put(&key(2), version(1), value(2)), place, "there is only one");
     assert_eq!(cache.get(&key(1), version(1), place), None);
@@ -257,7 +276,7 @@ fn zero_capacity_cache_counts_misses() {
 #[test]
 fn concurrent_lookups_are_counted_once() {
     for capacity in [100, 10_000] {
-        let cache = Cache::new(capacity);
+        let cache = Cache::new(CacheLimit::Entries(capacity));
         // Any thread may have moved a key since: then the place finds nothing, or the key again.
         let places: Vec<Mutex<CacheIndex>> = (0..300).map(|_| Mutex::new(CacheIndex::NONE)).collect();
         let hits = AtomicU64::new(0);

@@ -80,7 +80,7 @@ impl Store {
         let store = Store {
             log,
             table,
-            cache: Cache::new(options.cache_entries),
+            cache: Cache::new(options.cache),
             epoch: AtomicU64::new(epoch.0),
             format: AtomicU64::new(format.into()),
             control: Mutex::new(control),

@@ -37,7 +37,7 @@ fn tombstone(time: u64) -> Entry {
 
 fn options(segment_bytes: u32) -> StoreOptions {
     let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes, recover_prefix: false };
-    StoreOptions { log, cache_entries: 5, shards: 4 }
+    StoreOptions { log, cache: CacheLimit::Entries(5), shards: 4 }
 }
 
 fn identity() -> LogIdentity {

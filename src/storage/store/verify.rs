@@ -299,20 +299,18 @@ impl StoreCheck<'_> {
 
     fn cache(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
         let CacheStats { hits, misses, entries } = self.store.cache.stats();
-        let capacity = self.store.cache.capacity();
-        if entries > capacity {
-            report(format!("CACHE-1 the cache: found {entries} values, expected at most {capacity}"));
-        }
-
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
             report(format!("STAT-1 the cache: found {hits} hits and {misses} misses, expected {reads} in all"));
         }
 
+        let limit = self.store.cache.limit();
         let mut reached = 0;
+        let mut weight = 0;
         for (key, slot) in self.slots().filter(|(_, slot)| slot.cached != CacheIndex::NONE) {
             let Some(cached) = self.store.cache.peek(key, slot.version, slot.cached) else { continue };
             reached += 1;
+            weight += limit.weight(&cached);
             let logged = match self.log.entries.get(key) {
                 Some(logged) if !logged.tombstone => Some(self.store.read_value(key, logged.at)?),
                 _ => None,
@@ -323,6 +321,11 @@ impl StoreCheck<'_> {
                     key.bytes().escape_ascii()
                 ));
             }
+        }
+        let capacity = limit.capacity();
+        if weight > capacity {
+            let unit = if let CacheLimit::Bytes(_) = limit { "bytes" } else { "values" };
+            report(format!("CACHE-1 the cache: found {weight} {unit}, expected at most {capacity}"));
         }
         if reached != entries {
             report(format!(

@@ -482,7 +482,7 @@ proptest! {
         cache_entries in 0_usize..3,
     ) {
         let disk = MemoryDisk::new();
-        let options = || StoreOptions { cache_entries, ..options(512) };
+        let options = || StoreOptions { cache: CacheLimit::Entries(cache_entries), ..options(512) };
         let (one, _) = open_on(Arc::new(MemoryDisk::new()), options()).unwrap();
         let (mut other, _) = open_on(Arc::new(disk.clone()), options()).unwrap();
         let mut best = std::collections::BTreeMap::<Key, Entry>::new();
