@@ -213,6 +213,24 @@ struct InterruptState {
     stopped_at: Cell<Option<u64>>,
 }
 
+impl InterruptState {
+    fn poll(&self, flag: &AtomicBool, now: Time) -> bool {
+        let InterruptState { planned, polls, stopped_at } = self;
+        // The calls are counted, so that a replay can stop at the same one.
+        let poll = polls.replace(polls.get() + 1);
+        let is_planned = planned.is_some_and(|planned| match planned {
+            ReplayPoint::Poll(at) => poll >= at,
+            ReplayPoint::Time(at) => now >= at,
+        });
+
+        let stops = is_planned || flag.load(Ordering::Relaxed);
+        if stops && stopped_at.get().is_none() {
+            stopped_at.set(Some(poll));
+        }
+        stops
+    }
+}
+
 /// The simulated cluster. Virtual time moves only inside its methods.
 ///
 /// ```
@@ -348,19 +366,7 @@ impl Cluster {
 
     /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
     pub(crate) fn is_interrupted(&self) -> bool {
-        let InterruptState { planned, polls, stopped_at } = &self.interrupt;
-        // The calls are counted, so that a replay can stop at the same one.
-        let poll = polls.replace(polls.get() + 1);
-        let is_planned = planned.is_some_and(|planned| match planned {
-            ReplayPoint::Poll(at) => poll >= at,
-            ReplayPoint::Time(at) => self.world.now >= at,
-        });
-
-        let stops = is_planned || self.interrupt_flag.load(Ordering::Relaxed);
-        if stops && stopped_at.get().is_none() {
-            stopped_at.set(Some(poll));
-        }
-        stops
+        self.interrupt.poll(&self.interrupt_flag, self.world.now)
     }
 
     /// Marks the start of a command. A replayed command stops at `planned`.

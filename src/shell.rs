@@ -34,6 +34,7 @@ mod save;
 mod script;
 mod session;
 mod simulated;
+mod spinner;
 mod ui;
 mod undo;
 mod verdict;

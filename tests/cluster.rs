@@ -19,6 +19,7 @@ mod hints;
 mod inspection;
 mod interruptions;
 mod leader_failover;
+mod long_commands;
 mod long_load;
 mod node_failures;
 mod power_loss;

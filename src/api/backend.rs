@@ -233,8 +233,9 @@ pub trait Simulator<Pending> {
     /// Returns the last events, of one `node` and one `kind` if these are given.
     fn last_events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error>;
 
-    /// Checks every invariant on the present state.
-    fn check_invariants(&mut self) -> CheckReport;
+    /// Checks every invariant on the present state. Returns `None` if it is interrupted. With much data, it calls
+    /// `progress` with the percent done.
+    fn check_invariants(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport>;
 
     /// Returns the course of a request for `key`, which began at the time `started` and has ended with `reply`.
     fn explain_request(

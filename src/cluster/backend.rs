@@ -219,8 +219,8 @@ impl Simulator<OperationId> for Cluster {
         self.events(limit, node, kind)
     }
 
-    fn check_invariants(&mut self) -> CheckReport {
-        self.check()
+    fn check_invariants(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
+        self.check_with_progress(progress)
     }
 
     fn explain_request(

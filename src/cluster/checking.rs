@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 use super::admin::settle::is_settled;
+use super::change::ChangeLog;
 use super::check::convergence::{unfinished_tasks, unfinished_work};
 use super::check::probes::Probe;
 use super::check::state::StateCheck;
 use super::observers::Observers;
+use super::world::World;
 use crate::api::CheckReport;
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Time, Version};
@@ -15,14 +17,21 @@ use crate::types::{Time, Version};
 impl Cluster {
     /// Checks every invariant on the present state: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
     pub fn check(&mut self) -> CheckReport {
-        let check = StateCheck {
-            world: &self.world,
-            ring_change: self.ring_change(),
-            hints: self.observers.metrics.hint_counts(&self.world),
-            operations: self.observers.metrics.sums(),
-            checkers: &mut self.observers.checkers,
-        };
-        check.run()
+        let check = state_check(&self.world, &self.changes, &mut self.observers);
+        let Some(report) = check.run(&mut |_| true) else { unreachable!("nothing stops it") };
+        report
+    }
+
+    /// Like [`Cluster::check`], but returns `None` after an interrupt. If the logs are large, it calls `progress` with the
+    /// percent done.
+    pub(super) fn check_with_progress(&mut self, progress: &mut dyn FnMut(u8)) -> Option<CheckReport> {
+        let is_long = self.world.quick_stats().log_bytes > LONG_CHECK_BYTES;
+        state_check(&self.world, &self.changes, &mut self.observers).run(&mut |percent| {
+            if is_long {
+                progress(percent);
+            }
+            !self.interrupt.poll(&self.interrupt_flag, self.world.now)
+        })
     }
 
     /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
@@ -80,3 +89,17 @@ impl Cluster {
         counted.into_iter().filter(|(_, count)| *count > 0).chain(watcher.probes.clone()).collect()
     }
 }
+
+fn state_check<'a>(world: &'a World, changes: &ChangeLog, observers: &'a mut Observers) -> StateCheck<'a> {
+    let Observers { checkers, metrics, .. } = observers;
+    StateCheck {
+        world,
+        checkers,
+        ring_change: changes.progress(world),
+        hints: metrics.hint_counts(world),
+        operations: metrics.sums(),
+    }
+}
+
+/// Smaller logs are checked within some hundredths of a second.
+const LONG_CHECK_BYTES: u64 = 4 << 20;

@@ -28,10 +28,10 @@ use crate::types::{Key, Time};
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARK: &[u8] = b"\xff\xfe";
-/// The number of keys between two reports of progress.
-const REPORT_EVERY: u64 = 500;
-/// The number of keys between two reports of a `fill`. A shorter `fill` shows no progress bar.
-const FILL_REPORT_EVERY: u64 = 2_000;
+/// The number of lines between two reports of a `load`.
+const LINES_PER_REPORT: u64 = 500;
+/// The number of keys between two reports of a `fill` or a `dump`. A shorter one shows no progress bar.
+const KEYS_PER_REPORT: u64 = 2_000;
 /// The most keys of a `fill`. A served cluster cannot be interrupted, and all keys are in memory.
 const MAX_FILL: usize = 1_000_000;
 
@@ -59,7 +59,7 @@ pub(super) fn fill(
         let reply = put(backend, key.as_bytes(), value.as_bytes(), options);
         let report = reply.map_err(|source| CommandError::Fill { number, source })?;
         took = took.plus(report.took);
-        if number.is_multiple_of(FILL_REPORT_EVERY) {
+        if number.is_multiple_of(KEYS_PER_REPORT) {
             progress(Milestone::Filled(number, keys))?;
         }
     }
@@ -92,7 +92,7 @@ pub(super) fn load(
 
     let mut file = PairReader::open(path, backend.max_value()).map_err(|problem| failure(problem, 0))?;
     let mut puts = PutWindow::new();
-    let mut next_report = REPORT_EVERY;
+    let mut next_report = LINES_PER_REPORT;
     let is_done = loop {
         if backend.must_stop() {
             break Ok(false);
@@ -103,7 +103,7 @@ pub(super) fn load(
             Err(problem) => break Err(problem),
         }
         if puts.acknowledged >= next_report {
-            next_report += REPORT_EVERY;
+            next_report += LINES_PER_REPORT;
             progress(Milestone::Loaded(file.progress(puts.acknowledged, puts.took)))?;
         }
     };
@@ -231,6 +231,7 @@ pub(super) fn dump(
     backend: &mut impl Backend,
     path: &Path,
     options: &RequestOptions,
+    progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     let name = shown_name(path);
     let failure = |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
@@ -253,9 +254,13 @@ pub(super) fn dump(
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
     let mut keys = 0;
     let mut bytes = 0;
-    for key in found {
+    let all = found.len() as u64;
+    for (number, key) in (1_u64..).zip(found) {
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
+        }
+        if number.is_multiple_of(KEYS_PER_REPORT) {
+            progress(Milestone::Dumped(number, all))?;
         }
 
         // The key may have expired or been deleted since the scan.

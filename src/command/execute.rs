@@ -13,6 +13,8 @@ use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
+/// The same for a ring change, whose events carry whole pages of keys.
+const CHANGE_EVENTS_PER_REPORT: u64 = 2_000;
 
 /// Executes `command`, and waits for its response.
 ///
@@ -33,7 +35,8 @@ pub fn execute(
         Command::Transaction(command) => transaction::control(backend, command),
         Command::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
-        Command::Dump { path, options } => bulk::dump(backend, &path, &options),
+        Command::Dump { path, options } => bulk::dump(backend, &path, &options, progress),
+        Command::Check { lists, judges_history: false } => check_invariants(backend, lists, progress),
         Command::Advance { duration } => advance(backend, duration, progress),
         Command::GoTo { time } if time >= backend.simulator()?.virtual_time() => {
             let duration = time.since(backend.simulator()?.virtual_time());
@@ -45,11 +48,21 @@ pub fn execute(
         }
         command => {
             let mut execution = Execution::new(command);
+            let mut events = 0_u64;
             loop {
                 if let Some(answer) = execution.poll(backend) {
                     return answer;
                 }
                 backend.pass_time();
+                events += 1;
+                if events.is_multiple_of(CHANGE_EVENTS_PER_REPORT)
+                    && execution.job.is_some()
+                    && backend.simulator().is_ok()
+                    && let Some(change) = running_change(backend)
+                {
+                    // A broken output is reported when the response is written.
+                    let _ = progress(Milestone::Percent(change.percent));
+                }
             }
         }
     }
@@ -301,9 +314,7 @@ fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, Co
         Command::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        Command::Check { lists, judges_history: false } => {
-            Response::Checked { report: simulator.check_invariants(), lists }
-        }
+        Command::Check { lists, judges_history: false } => check_invariants(backend, lists, &mut |_| Ok(()))?,
         // The shell runs the following commands, which need a session or clusters of their own.
         Command::Demo { .. } => Response::Demonstrated(Vec::new()),
         Command::Benchmark { ops } => Response::Benchmarked { ops },
@@ -425,6 +436,18 @@ fn advance(backend: &mut impl Backend, duration: Time, progress: ProgressFn<'_>)
         return Err(CommandError::Stopped { command: "advance", holds });
     }
     Ok(Response::Advanced { now, change: running_change(backend) })
+}
+
+fn check_invariants(
+    backend: &mut impl Backend,
+    lists: bool,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    // A broken output is reported when the response is written.
+    match backend.simulator()?.check_invariants(&mut |percent| _ = progress(Milestone::Percent(percent))) {
+        Some(report) => Ok(Response::Checked { report, lists }),
+        None => Err(CommandError::Stopped { command: "check", holds: ": it has no result".to_owned() }),
+    }
 }
 
 /// Rewords the error of an interrupted ring change, which continues in the background.

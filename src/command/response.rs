@@ -237,6 +237,10 @@ pub enum Milestone {
     Loaded(LoadProgress),
     /// A `fill` has written the first number of keys out of the second.
     Filled(u64, u64),
+    /// A `dump` has read the first number of keys out of the second.
+    Dumped(u64, u64),
+    /// A ring change, a repair or a `check` is this far.
+    Percent(u8),
     /// `kvsim check` has read, or judged, the first number of lines or operations out of the second.
     Checked(u64, u64),
     /// An `advance` or a `goto` has played the first duration out of the second.

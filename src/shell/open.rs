@@ -5,6 +5,7 @@ use std::path::Path;
 use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
+use super::spinner::Spinner;
 use super::{Printer, SessionOptions, ShellError};
 use crate::api::error::first_names;
 use crate::api::{Error, OpenReport};
@@ -31,7 +32,9 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         vnodes: *vnodes,
         new_uid: boot_id::random(),
     });
+    let spinner = Spinner::start("opening");
     let (simulated, opened) = SimSession::open(config, backing)?;
+    drop(spinner);
 
     let cluster = &simulated.cluster;
     let ids = cluster.members();

@@ -7,10 +7,11 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::spinner::Spinner;
 use crate::command::numbers::{bytes, clock, grouped};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
-use crate::command::{CommandError, Milestone, Response};
+use crate::command::{CommandError, Milestone, ParsedCommand, Response};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,6 +31,7 @@ pub struct Printer {
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
     progress: Option<ProgressBar>,
+    spinner: Option<Spinner>,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
 }
@@ -55,6 +57,7 @@ impl Printer {
             notes,
             note_style: style,
             progress: None,
+            spinner: None,
             tips: BTreeSet::new(),
         }
     }
@@ -128,22 +131,41 @@ impl Printer {
 
     /// Draws a progress bar on standard error, if that is a terminal. It never fails.
     pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
+        let of = |done: String, all: String| format!("{done} of {all}");
         let (done, total, text) = match milestone {
-            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [bytes(read), bytes(all)]),
-            Milestone::Filled(done, all) | Milestone::Checked(done, all) => (done, all, [grouped(done), grouped(all)]),
-            Milestone::Advanced(played, all) => (played.0, all.0, [clock(played), clock(all)]),
+            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, of(bytes(read), bytes(all))),
+            Milestone::Filled(done, all) | Milestone::Dumped(done, all) | Milestone::Checked(done, all) => {
+                (done, all, of(grouped(done), grouped(all)))
+            }
+            Milestone::Advanced(played, all) => (played.0, all.0, of(clock(played), clock(all))),
+            Milestone::Percent(percent) => (percent.into(), 100, format!("{percent} %")),
         };
+        self.spinner = None;
 
         let style = || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or(ProgressStyle::default_bar());
         let bar = self.progress.get_or_insert_with(|| ProgressBar::new(total).with_style(style()));
-        bar.set_message(text.join(" of "));
+        bar.set_message(text);
         bar.set_length(total);
         bar.set_position(done);
         Ok(())
     }
 
+    /// Runs a command. If it takes long and draws no bar, a spinner shows its name. One on keys ends at its timeout, and is
+    /// spared the thread.
+    pub(super) fn with_spinner<T>(
+        &mut self,
+        parsed: ParsedCommand,
+        run: impl FnOnce(ParsedCommand, &mut Printer) -> T,
+    ) -> T {
+        self.spinner = parsed.command.keys().is_empty().then(|| Spinner::start(parsed.spec.name));
+        let result = run(parsed, self);
+        self.end_progress();
+        result
+    }
+
     /// Removes the progress bar. Call it before writing to the streams directly.
     pub(super) fn end_progress(&mut self) {
+        self.spinner = None;
         if let Some(bar) = self.progress.take() {
             bar.finish_and_clear();
         }

@@ -483,8 +483,10 @@ impl Session {
             Subject::Simulated(simulated) => simulated,
             Subject::Live(client) => {
                 let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
-                return live::execute(client, parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
-                    .map(Some);
+                let execute = |parsed: ParsedCommand, output: &mut Printer| {
+                    live::execute(client, parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
+                };
+                return output.with_spinner(parsed, execute).map(Some);
             }
         };
 
@@ -499,7 +501,7 @@ impl Session {
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }
-            _ => simulated.execute(parsed, text, output)?,
+            _ => output.with_spinner(parsed, |parsed, output| simulated.execute(parsed, text, output))?,
         }))
     }
 

@@ -135,9 +135,11 @@ impl UndoLog {
         let (stopped, polls) = cluster.stopped();
         let last_poll = if is_dump { Some(polls) } else { stopped };
         let stop = last_poll.map(ReplayPoint::Poll);
+        // A check writes the staged records of each log that it gets to.
+        let is_stopped_check = matches!(command, Command::Check { .. }) && stopped.is_some();
         let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
         // A command that failed may still have played events. Without them the replay would take another course.
-        if answer.is_ok() || cluster.now() != began || entry.hash != hash_before {
+        if answer.is_ok() || is_stopped_check || cluster.now() != began || entry.hash != hash_before {
             self.log(entry);
         }
         answer

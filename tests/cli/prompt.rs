@@ -190,6 +190,21 @@ fn ctrl_c_stops_running_command() {
     assert_eq!(leave(terminal), 0);
 }
 
+/// The `load` waits for a pipe that nobody has opened for writing.
+#[test]
+fn command_without_a_bar_shows_a_spinner() {
+    let folder = temporary();
+    let pipe = folder.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("load pipe\r").expect("keys");
+    see(&mut terminal, " load: ");
+    fs::write(pipe, "apple\tred\n").expect("a reader");
+    see(&mut terminal, "loaded 1 key");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
 #[test]
 fn history_persists_across_sessions() {
     let folder = temporary();

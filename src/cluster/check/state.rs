@@ -54,8 +54,17 @@ pub(in crate::cluster) struct StateCheck<'a> {
     pub operations: [u64; 3],
 }
 
+/// Begins a long step of a check. Returns `None` if the check is to stop.
+type NextStep<'a> = &'a mut dyn FnMut() -> Option<()>;
+
 impl StateCheck<'_> {
-    pub fn run(mut self) -> CheckReport {
+    /// Calls `goes_on` with the percent done before each long step, and returns `None` if that says no.
+    pub fn run(mut self, goes_on: &mut dyn FnMut(u8) -> bool) -> Option<CheckReport> {
+        // Each log is read twice, and a last step compares the copies.
+        let steps = 2 * self.world.processes().count() + 1;
+        let mut done = 0..;
+        let next_step = &mut || goes_on((100 * done.next()? / steps) as u8).then_some(());
+
         // Violations that were found as they happened come first, since they are nearer to the cause.
         let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
         let mut unchecked = if self.checkers.watcher.is_some() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
@@ -68,13 +77,13 @@ impl StateCheck<'_> {
         };
 
         self.check_rings(&mut report);
-        check_stores(self.world, &mut report);
-        self.check_copies(&mut report);
+        check_stores(self.world, &mut report, next_step)?;
+        self.check_copies(&mut report, next_step)?;
         report.add_each("STAT-1, HINT-1", self.check_counters());
         check_hints(self.world, &mut report);
         self.check_answers(&mut report);
         self.check_control_plane(&mut report);
-        report
+        Some(report)
     }
 
     /// Returns a note for each circumstance that limits the check.
@@ -173,7 +182,7 @@ impl StateCheck<'_> {
 
 /// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
 /// its whole log again, and compare it with its table and cache.
-fn check_stores(world: &World, report: &mut CheckReport) {
+fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
     let refusal = |error| {
         violation(
             "FILE-1",
@@ -187,6 +196,7 @@ fn check_stores(world: &World, report: &mut CheckReport) {
     let mut stores = 0;
     let mut violations = Vec::new();
     for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+        next_step()?;
         stores += 1;
         match process.replica().store().verify() {
             Ok(found) => {
@@ -203,6 +213,7 @@ fn check_stores(world: &World, report: &mut CheckReport) {
         }
     }
     report.add("WAL-3, CACHE-1", stores, violations);
+    Some(())
 }
 
 /// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that keeps it.

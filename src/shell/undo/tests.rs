@@ -266,3 +266,17 @@ fn full_log_reaches_only_its_own_end() {
     world.run_all(&["put apple black"]);
     assert_eq!(world.back(1), ["put apple black"]);
 }
+
+/// A stopped check may have written staged records, so a replay must repeat it.
+#[test]
+fn stopped_check_is_logged() {
+    let mut world = World::new();
+    world.cluster.set_interrupt(world.undo.interrupt.flag());
+    world.run_all(&["put apple red"]);
+    world.undo.interrupt.set(true);
+    assert!(matches!(world.run("check"), Err(CommandError::Stopped { .. })));
+    world.undo.interrupt.set(false);
+    assert_eq!(world.undo.entries.last().unwrap().stop, Some(ReplayPoint::Poll(0)));
+    world.run_all(&["put apple green"]);
+    assert_eq!(world.back(1), ["put apple green"]);
+}

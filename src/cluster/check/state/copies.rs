@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::StateCheck;
+use super::{NextStep, StateCheck};
 use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
 use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
@@ -28,7 +28,7 @@ struct CopyCensus<'a> {
 }
 
 impl StateCheck<'_> {
-    pub(super) fn check_copies(&self, report: &mut CheckReport) {
+    pub(super) fn check_copies(&self, report: &mut CheckReport, next_step: NextStep<'_>) -> Option<()> {
         let world = self.world;
         let acks = &self.checkers.acks;
         let failed_puts = &self.checkers.values.failed;
@@ -40,6 +40,7 @@ impl StateCheck<'_> {
         let mut failed = Vec::new();
         let mut repaired = BTreeSet::new();
         for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+            next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
             let read = world.each_version(id, &mut |key, entry| {
                 census.total += 1;
@@ -71,6 +72,7 @@ impl StateCheck<'_> {
             }
         }
 
+        next_step()?;
         let record = world.topology.record();
         let live = || acks.live(world.latest_clock());
         if self.ring_change.is_none() {
@@ -92,6 +94,7 @@ impl StateCheck<'_> {
         census.check_acknowledged(acks.acked(), report);
         report.add("KV-4", if acks.forgets_entries { 0 } else { acks.reads + census.total }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
+        Some(())
     }
 
     /// Returns true if a repair has reached every node, and there was no write or hint of `key`, and no start, stop or

@@ -1,0 +1,72 @@
+//! Commands that take long with much data report their progress, and can be stopped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvsim::api::RequestOptions;
+use kvsim::cluster::{Cluster, ClusterConfig, Limits};
+use kvsim::internals::command::{Command, CommandError, Milestone, Response, execute, parse, split};
+
+use super::{cluster_of, small};
+
+/// Three nodes with so many keys, and values of so many bytes. A page has one key.
+fn filled(keys: u32, bytes: usize) -> Cluster {
+    let mut cluster = cluster_of(3, ClusterConfig { limits: Limits { page_keys: 1, ..Limits::DEFAULT }, ..small(1) });
+    cluster.watch(false);
+    for key in 0..keys {
+        cluster.put(key.to_string().as_bytes(), &vec![b'x'; bytes], &RequestOptions::default()).unwrap();
+    }
+    cluster
+}
+
+fn command(line: &str) -> Command {
+    parse(split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().command
+}
+
+/// Runs a command, and returns the percentages that it reports. `on_report` is called after each.
+fn run(cluster: &mut Cluster, command: Command, on_report: impl Fn()) -> (Result<Response, CommandError>, Vec<u64>) {
+    let mut reports = Vec::new();
+    let result = execute(cluster, command, &mut |milestone| {
+        reports.push(match milestone {
+            Milestone::Percent(percent) => percent.into(),
+            Milestone::Dumped(done, all) => 100 * done / all,
+            other => panic!("{other:?}"),
+        });
+        on_report();
+        Ok(())
+    });
+    (result, reports)
+}
+
+#[test]
+fn check_reports_each_log_and_stops() {
+    let mut cluster = filled(2, 1 << 20);
+    let (result, reports) = run(&mut cluster, command("check"), || {});
+    assert!(result.unwrap().ok());
+    assert_eq!(reports, [0, 14, 28, 42, 57, 71, 85]);
+
+    let interrupt = Arc::new(AtomicBool::new(false));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    let (result, reports) = run(&mut cluster, command("check"), || interrupt.store(true, Ordering::Relaxed));
+    assert!(result.unwrap_err().to_string().contains("check stopped: it has no result"));
+    assert_eq!(reports, [0]);
+}
+
+#[test]
+fn join_and_dump_report_progress() {
+    let mut cluster = filled(2_500, 1);
+    let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
+    assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
+
+    let folder = tempfile::tempdir().unwrap();
+    let dump = Command::Dump { path: folder.path().join("all.tsv"), options: RequestOptions::default() };
+    assert_eq!(run(&mut cluster, dump, || {}).1, [80]);
+}
+
+#[test]
+fn short_commands_report_nothing() {
+    let mut cluster = filled(10, 1);
+    for line in ["check", "addnode node4", "repair"] {
+        assert_eq!(run(&mut cluster, command(line), || {}).1, [0; 0], "{line}");
+    }
+}
