@@ -9,7 +9,6 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -17,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::intent::TransactionId;
 use super::limits::MAX_KEY_BYTES;
-use super::{ByteString, LimitError, Token, TokenRange};
+use super::{ByteString, LimitError, Token};
 
 /// A key and its token. Ordered by (token, bytes): the order of pages, cursors and tables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,13 +40,6 @@ impl Key {
             return Err(LimitError::Key { len: bytes.len(), max: Self::MAX_LEN });
         }
         Ok(Key { token: Token(xxh3_64(bytes)), bytes: KeyBytes::new(bytes) })
-    }
-
-    /// Returns the bounds of the keys whose tokens are in `range`. The bounds themselves are no valid keys.
-    pub(crate) fn all_in(range: TokenRange) -> (Bound<Key>, Bound<Key>) {
-        let lowest = |token| Key { token: Token(token), bytes: KeyBytes::new(b"") };
-        let end = range.last.0.checked_add(1).map_or(Bound::Unbounded, |next| Bound::Excluded(lowest(next)));
-        (Bound::Included(lowest(range.first.0)), end)
     }
 
     /// Returns the hidden key of this key's ballot. It has the same token and bytes, and comes next in the order.

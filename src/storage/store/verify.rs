@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::control::{add_bytes, of_segment};
 use super::*;
 use crate::storage::cache::CacheStats;
+use crate::storage::key_map::KeyMap;
 use crate::storage::table::{Usage, digest_of, total_usage};
 use crate::types::Token;
 
@@ -25,9 +26,9 @@ impl Store {
 
         // The table has the staged records already, but the scan sees only written ones.
         self.log.write()?;
-        let mut log = NaiveReplay::default();
-        self.log.scan(&mut |at, record| log.apply(at, record.epoch, record.body))?;
-        log.apply_waiting();
+        let mut log =
+            NaiveReplay { entries: shards.iter().map(|_| KeyMap::default()).collect(), ..NaiveReplay::default() };
+        self.log.scan(&mut |at, record| log.apply(&self.table, at, record.epoch, record.body))?;
 
         let mut differences = Vec::new();
         let report = &mut |sentence: String| {
@@ -49,9 +50,8 @@ impl Store {
 /// The state that a log describes, computed without any cleverness.
 #[derive(Default)]
 struct NaiveReplay {
-    entries: BTreeMap<Key, Slot>,
-    /// The writes that are not in `entries` yet. A large map takes them much faster in the order of their tokens.
-    waiting: Vec<(Key, Slot)>,
+    /// The entries of each shard.
+    entries: Vec<KeyMap<Slot>>,
     /// The bytes of replaced and discarded entries, by segment.
     hidden: BTreeMap<u32, u64>,
     /// Pairs of an earlier and a later record with the same key and version.
@@ -67,7 +67,8 @@ struct NaiveReplay {
 }
 
 impl NaiveReplay {
-    fn apply(&mut self, at: Location, epoch: Epoch, body: RecordBody) {
+    /// `table` only tells the shard of a token.
+    fn apply(&mut self, table: &Table, at: Location, epoch: Epoch, body: RecordBody) {
         match body {
             RecordBody::Version { .. } => {}
             RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
@@ -80,19 +81,16 @@ impl NaiveReplay {
 
         match body {
             RecordBody::Version { key, entry } => {
-                self.waiting.push((key, Slot::new(&entry, at, CacheIndex::NONE)));
-                if self.waiting.len() == MAX_WAITING {
-                    self.apply_waiting();
-                }
+                self.write(table.index(key.token()), &key, Slot::new(&entry, at, CacheIndex::NONE));
             }
             RecordBody::Discard { ranges, upto } => {
-                self.apply_waiting();
                 let stays = |key: &Key| {
                     upto == Version::MAX && key.is_ballot() && ranges.contains(&TokenRange::single(key.token()))
                 };
-                for range in &ranges {
-                    let keys = Key::all_in(*range);
-                    for (_, slot) in self.entries.extract_if(keys, |key, slot| slot.version <= upto && !stays(key)) {
+                for (shard, part) in ranges.iter().flat_map(|range| table.parts(*range)) {
+                    let goes =
+                        |key: &Key, slot: &Slot| part.contains(key.token()) && slot.version <= upto && !stays(key);
+                    for (_, slot) in self.entries[shard].extract_if(goes) {
                         add_bytes(&mut self.hidden, slot.at);
                     }
                 }
@@ -114,19 +112,16 @@ impl NaiveReplay {
         }
     }
 
-    fn apply_waiting(&mut self) {
-        self.waiting.sort_unstable_by_key(|(key, slot)| (key.token(), slot.at));
-        for (key, new) in self.waiting.drain(..) {
-            let old = self.entries.entry(key).or_insert(new);
-            if old.version > new.version {
-                add_bytes(&mut self.hidden, new.at);
-            } else if old.at != new.at {
-                if old.version == new.version {
-                    self.ties.push((old.at, new.at));
-                }
-                add_bytes(&mut self.hidden, old.at);
-                *old = new;
+    fn write(&mut self, shard: usize, key: &Key, new: Slot) {
+        let old = self.entries[shard].get_or_insert_with(key, || new);
+        if old.version > new.version {
+            add_bytes(&mut self.hidden, new.at);
+        } else if old.at != new.at {
+            if old.version == new.version {
+                self.ties.push((old.at, new.at));
             }
+            add_bytes(&mut self.hidden, old.at);
+            *old = new;
         }
     }
 
@@ -168,9 +163,13 @@ impl StoreCheck<'_> {
         self.shards.iter().flat_map(|shard| shard.within(TokenRange::ALL))
     }
 
+    fn logged(&self, key: &Key) -> Option<&Slot> {
+        self.log.entries[self.store.table.index(key.token())].get(key)
+    }
+
     fn entries(&self, report: &mut dyn FnMut(String)) {
         let mut found = 0;
-        for (key, logged) in &self.log.entries {
+        for (key, logged) in self.log.entries.iter().flat_map(KeyMap::iter) {
             let name = key.bytes().escape_ascii();
             let held = self.shards[self.store.table.index(key.token())].get(key);
             found += usize::from(held.is_some());
@@ -192,11 +191,11 @@ impl StoreCheck<'_> {
             }
         }
 
-        if found == self.slots().count() {
+        if found == self.shards.iter().map(|shard| shard.len()).sum::<usize>() {
             return;
         }
         let keys = self.slots().map(|(key, _)| key);
-        for key in BTreeSet::from_iter(keys.filter(|key| !self.log.entries.contains_key(key))) {
+        for key in BTreeSet::from_iter(keys.filter(|key| self.logged(key).is_none())) {
             report(format!(
                 "WAL-3 {} in the table: found an entry, expected none as in the log",
                 key.bytes().escape_ascii()
@@ -221,14 +220,12 @@ impl StoreCheck<'_> {
     }
 
     fn counts(&self, report: &mut dyn FnMut(String)) {
-        // Keys sort by token first, and so do the shards. One pass over the entries serves all shards.
-        let mut ahead = self.log.entries.iter().peekable();
-        for (index, part) in self.store.table.parts(TokenRange::ALL) {
+        for (index, entries) in self.log.entries.iter().enumerate() {
             let mut databases = KeyCounts::default();
             let mut tombstones = 0;
             let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
-            while let Some((key, slot)) = ahead.next_if(|(key, _)| part.contains(key.token())) {
+            for (key, slot) in entries.iter() {
                 let floor = self.log.floor(key.token());
                 let bytes = usage.entry(slot.at.segment).or_default();
                 tombstones += u64::from(slot.tombstone);
@@ -311,7 +308,7 @@ impl StoreCheck<'_> {
             let Some(cached) = self.store.cache.peek(key, slot.version, slot.cached) else { continue };
             reached += 1;
             weight += limit.weight(&cached);
-            let logged = match self.log.entries.get(key) {
+            let logged = match self.logged(key) {
                 Some(logged) if !logged.tombstone => Some(self.store.read_value(key, logged.at)?),
                 _ => None,
             };
@@ -339,5 +336,3 @@ impl StoreCheck<'_> {
 
 /// Without a limit, a store that differs everywhere would fill the memory with sentences.
 const MAX_DIFFERENCES: usize = 100;
-/// So many writes take 12 MB.
-const MAX_WAITING: usize = 1 << 17;

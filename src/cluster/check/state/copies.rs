@@ -39,6 +39,8 @@ impl StateCheck<'_> {
         let mut unwritten = acks.unwritten_reads.clone();
         let mut failed = Vec::new();
         let mut repaired = BTreeSet::new();
+        // For each key of the ack history, the replicas that hold its acknowledged version or a newer one.
+        let mut current = vec![0_u8; acks.keys().count()];
         for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
             next_step()?;
             let cleared_before = process.replica().topology().record().cleared_before;
@@ -60,6 +62,8 @@ impl StateCheck<'_> {
                 }
                 if !world.topology.replicas(key.token()).contains(id) {
                     census.elsewhere.entry(key).or_default().push((id, entry.version));
+                } else if let Some(position) = acks.position_if_current(&key, entry.version) {
+                    current[position] += 1;
                 }
             });
             if let Err(error) = read {
@@ -74,10 +78,20 @@ impl StateCheck<'_> {
 
         next_step()?;
         let record = world.topology.record();
-        let live = || acks.live(world.latest_clock());
+        let now = world.latest_clock();
+        let acked = || {
+            let counted = acks.keys().zip(&current);
+            counted.filter_map(|((key, history), copies)| {
+                Some((key, history, history.acked.as_ref()?, usize::from(*copies)))
+            })
+        };
         if self.ring_change.is_none() {
             census.check_orphans(report);
-            report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
+            let live = acked().filter(|(_, history, ..)| !history.may_be_gone(now));
+            report.add_each(
+                "MOVE-6 (copies)",
+                live.map(|(key, _, write, copies)| census.check_count(key, write, copies)),
+            );
             let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
             report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
             report.add_each("REP-2", repaired.iter().map(|key| census.check_equal(key)));
@@ -86,12 +100,12 @@ impl StateCheck<'_> {
         {
             // A forced removal is not checked, since it does not ask the dead.
             let next = Ring::new(members, record.copies);
-            let writes = live().filter(|(key, write)| !acks.is_destroyed(key, write));
+            let writes = acks.live(now).filter(|(key, write)| !acks.is_destroyed(key, write));
             let results = writes.map(|(key, write)| census.check_move(key, write, *stage, &next));
             report.add_each("MOVE-1 to MOVE-3", results);
         }
 
-        census.check_acknowledged(acks.acked(), report);
+        census.check_acknowledged(acked().map(|(key, _, write, copies)| (key, write, copies)), report);
         report.add("KV-4", if acks.forgets_entries { 0 } else { acks.reads + census.total }, unwritten);
         report.add("KV-6", failed_puts.len() as u64, failed);
         Some(())
@@ -153,13 +167,12 @@ impl CopyCensus<'_> {
         }
     }
 
-    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all.
-    fn check_count(&self, key: &Key, write: &AckedWrite) -> Option<String> {
+    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all. It is on `copies` of them.
+    fn check_count(&self, key: &Key, write: &AckedWrite, copies: usize) -> Option<String> {
         let replicas = self.world.topology.replicas(key.token());
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         // A replica that cannot be read may hold one of the copies.
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
-        let copies = self.copies(key).filter(|(id, held)| replicas.contains(*id) && *held >= write.version).count();
         // KV-1 reports a write that power losses have destroyed. A node that joins later cannot get it.
         let is_short = copies < due && !self.acks.is_destroyed(key, write);
         is_short.then(|| {
@@ -272,20 +285,22 @@ impl CopyCensus<'_> {
         Some(violation("MOVE-3", subject, format!("version {version} on {having} of them"), wanted))
     }
 
-    /// KV-1: checks that some node holds each acknowledged version, or a newer one.
+    /// KV-1: checks that some node holds each acknowledged version, or a newer one. Each write comes with the number of
+    /// replicas that do.
     fn check_acknowledged<'a>(
         &self,
-        writes: impl Iterator<Item = (&'a Key, &'a AckedWrite)>,
+        writes: impl Iterator<Item = (&'a Key, &'a AckedWrite, usize)>,
         report: &mut CheckReport,
     ) {
         let world = self.world;
         let mut unseen = 0_u64;
         let mut destroyed = 0_u64;
-        let results = writes.map(|(key, write)| {
+        let results = writes.map(|(key, write, copies)| {
             let version = write.version;
             // A tombstone can be purged once nothing older is left. A backup may bring that back.
             let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
-            if self.copies(key).any(|(_, held)| held >= version)
+            if copies > 0
+                || self.copies(key).any(|(_, held)| held >= version)
                 || (is_purged() && self.acks.get(key)?.may_be_gone(world.latest_clock()))
             {
                 return None;
