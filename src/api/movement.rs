@@ -273,7 +273,7 @@ impl MemberSet {
         };
         let gained = |old: Replicas, new: Replicas| new.as_slice().iter().filter(|node| !old.contains(**node)).count();
         for key in keys {
-            let [old, new] = [self, after].map(|members| members.ring.owners(key.token()));
+            let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
             let copies = gained(old, new);
             moves.moved_keys += u64::from(copies > 0 || old.len() != new.len());
             moves.minimum += copies as u64;
@@ -283,7 +283,7 @@ impl MemberSet {
                 moves.named_keys.push(key.bytes().to_vec());
             }
 
-            let [old, new] = [self, after].map(|members| members.by_modulo(key));
+            let (old, new) = (self.by_modulo(key), after.by_modulo(key));
             moves.modulo_moved += gained(old, new) as u64;
             count(&mut moves.primaries.by_modulo, old, new);
         }

@@ -124,16 +124,14 @@ pub fn list_page(
     now: Time,
 ) -> (Vec<KeyListing>, bool) {
     let (mut page, has_more) = store.list(&[range], after, limit, now);
-    hide_cleared(&mut page, topology);
+    page.iter_mut().for_each(|listed| hide_cleared(listed, topology));
     (page, has_more)
 }
 
-/// Marks the keys that `topology` has cleared as not visible.
-pub fn hide_cleared(listing: &mut [KeyListing], topology: &Topology) {
-    let cleared_before = topology.record().cleared_before;
-    for listed in listing {
-        listed.visible &= listed.version > cleared_before;
-    }
+/// Marks a key as not visible if `topology` has cleared it.
+#[inline]
+pub fn hide_cleared(listed: &mut KeyListing, topology: &Topology) {
+    listed.visible &= listed.version > topology.record().cleared_before;
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ impl Recorder {
     pub fn new(world: &World) -> Recorder {
         let mut recorder =
             Recorder { is_state_stale: true, earlier_messages: world.last_message, ..Recorder::default() };
-        recorder.sampler.reset(&world.stored_keys().keys);
+        recorder.sampler.reset_from(world);
         recorder.between_commands(world);
         recorder
     }
@@ -172,7 +172,7 @@ impl Recorder {
             }
             Observation::Moved { tracker, report, stored } => self.on_moved(world, tracker, report, stored),
             Observation::ChangeEnded { kind: ChangeKind::Clear(_), .. } => {
-                self.sampler.reset(&world.stored_keys().keys);
+                self.sampler.reset_from(world);
                 self.is_state_stale = true;
             }
             Observation::HostRemoved(_)

@@ -94,44 +94,48 @@ impl World {
 
     /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
     pub(crate) fn stored_keys(&self) -> StoredKeys {
+        self.stored_keys_where(|_| true)
+    }
+
+    /// Like [`World::stored_keys`], for the keys that `select` accepts.
+    pub(crate) fn stored_keys_where(&self, select: impl Fn(&Key) -> bool) -> StoredKeys {
         let mut stored = StoredKeys { keys: Vec::new(), copies: self.nodes.keys().map(|id| (*id, 0)).collect() };
         let stores = Vec::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
         // All stores have the same shards. The listings of one shard fit into the processor's cache.
         for range in stores.iter().take(1).flat_map(|(_, store)| store.shard_ranges()) {
             let mut newest = KeyMap::default();
             for (id, store) in &stores {
-                let mut listing = store.list_unsorted(range, self.now);
-                hide_cleared(&mut listing, &self.topology);
-                *stored.copies.entry(*id).or_default() += listing.iter().filter(|listed| listed.visible).count() as u64;
-                for listed in listing {
-                    let known = newest.get_or_insert_with(&listed.key, || listed.clone());
-                    if (known.version, known.visible, known.has_intent)
-                        < (listed.version, listed.visible, listed.has_intent)
-                    {
-                        *known = listed;
-                    }
-                }
+                let copies = stored.copies.entry(*id).or_default();
+                store.list_unsorted(range, self.now, &select, |mut listed| {
+                    hide_cleared(&mut listed, &self.topology);
+                    *copies += u64::from(listed.visible);
+                    let state = (listed.version, listed.visible, listed.has_intent);
+                    let known = newest.get_or_insert_with(&listed.key, || state);
+                    *known = state.max(*known);
+                });
             }
 
             // Tombstones are dropped only now, so that one hides the older values on other nodes.
-            stored.keys.extend(newest.iter().filter(|(_, listed)| self.has_value(listed)).map(|(key, _)| key.clone()));
+            let live =
+                newest.iter().filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
+            stored.keys.extend(live.map(|(key, _)| key.clone()));
         }
         stored
     }
 
     /// Returns true if the key has a value, given its newest listing. The intent of a committed transaction counts.
-    fn has_value(&self, listed: &KeyListing) -> bool {
+    fn has_value(&self, key: &Key, is_visible: bool, has_intent: bool) -> bool {
         let newest = |key: &Key| {
             let entries = self.nodes.keys().filter_map(|node| self.store(*node)?.peek(key).ok()?);
             entries.max_by_key(|entry| entry.version)
         };
         let committed = || {
-            let intent = newest(&listed.key)?.intent()?.clone();
+            let intent = newest(key)?.intent()?.clone();
             is_committed(&newest(&Key::record(intent.transaction))?.value?).then_some(intent)
         };
-        match listed.has_intent.then(committed).flatten() {
+        match has_intent.then(committed).flatten() {
             Some(intent) => intent.value.is_some() && intent.expires.is_none_or(|at| at > self.now),
-            None => listed.visible,
+            None => is_visible,
         }
     }
 
@@ -192,8 +196,10 @@ impl World {
         }
 
         // From `next` on, the page of some node is incomplete, and a newer version or a tombstone may be missing.
-        let is_wanted =
-            |listed: &KeyListing| self.has_value(listed) && next.is_none_or(|next| listed.key.token() < next);
+        let is_wanted = |listed: &KeyListing| {
+            self.has_value(&listed.key, listed.visible, listed.has_intent)
+                && next.is_none_or(|next| listed.key.token() < next)
+        };
         (merged.into_iter().filter(is_wanted).map(|listed| listed.key).collect(), next)
     }
 

@@ -19,15 +19,19 @@ impl Store {
         (page.into_iter().map(|(key, slot)| KeyListing::of(key, slot, now)).collect(), more)
     }
 
-    /// Like [`Store::list`], for all keys in `range` and in no order. It reads each shard from start to end, which is
-    /// several times faster than in the order of the keys.
-    pub fn list_unsorted(&self, range: TokenRange, now: Time) -> Vec<KeyListing> {
-        let mut listing = Vec::new();
+    /// Like [`Store::list`], for the keys in `range` that `select` accepts, and in no order. It reads each shard from start
+    /// to end, which is several times faster than in the order of the keys. `visit` runs under the lock of a shard.
+    pub fn list_unsorted(
+        &self,
+        range: TokenRange,
+        now: Time,
+        select: impl Fn(&Key) -> bool,
+        mut visit: impl FnMut(KeyListing),
+    ) {
         for (shard, part) in self.table.lock_parts(range) {
-            let keys = shard.current_within(part).filter(|(key, _)| !key.is_hidden());
-            listing.extend(keys.map(|(key, slot)| KeyListing::of(key.clone(), slot, now)));
+            let keys = shard.current_within(part).filter(|(key, _)| select(key) && !key.is_hidden());
+            keys.for_each(|(key, slot)| visit(KeyListing::of(key.clone(), slot, now)));
         }
-        listing
     }
 
     /// Returns the tokens of each shard, ascending.

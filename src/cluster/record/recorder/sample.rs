@@ -40,6 +40,14 @@ impl KeySampler {
         }
     }
 
+    /// Takes the sample of the stored keys. Of many keys it lists only those that can be in it.
+    pub fn reset_from(&mut self, world: &World) {
+        const ZEROS: u32 = 4;
+        let few = world.stored_keys_where(|key| key.token().0.trailing_zeros() >= ZEROS).keys;
+        let are_enough = KeySample::of(&few).zeros > ZEROS;
+        self.reset(&if are_enough { few } else { world.stored_keys().keys });
+    }
+
     pub fn on_answer(&mut self, world: &World, client: &PendingClient, status: OpStatus) {
         let key = &client.request.key;
         match (&client.request.op, status) {
@@ -115,5 +123,28 @@ impl KeySampler {
         self.change.is_reset = true;
         self.change.keys = keys.iter().map(|key| (key.clone(), true)).collect();
         self.limit.has_changed = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{Backing, Cluster, ClusterConfig};
+    use crate::types::{Entry, Version};
+
+    #[test]
+    fn sample_of_few_keys_is_that_of_all() {
+        let (cluster, _) =
+            Cluster::open(ClusterConfig { nodes: 1, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        let store = cluster.world.processes().next().unwrap().1.replica().store();
+        let entry = Entry::new(Some([1].into()), Version { time: Time(1), ..Version::ZERO }, None);
+        for (numbers, zeros) in [(0..3_000_u32, 1), (3_000..40_000, 5)] {
+            numbers.for_each(|number| _ = store.put(store.epoch(), &Key::new(number.to_le_bytes()).unwrap(), &entry));
+            let mut sampler = KeySampler::default();
+            sampler.reset_from(&cluster.world);
+            assert!(
+                sampler.sample.zeros == zeros && sampler.sample == KeySample::of(&cluster.world.stored_keys().keys)
+            );
+        }
     }
 }
