@@ -378,12 +378,13 @@ impl Snapshot {
     fn take(disk: &dyn Disk) -> io::Result<Snapshot> {
         let mut files = Vec::new();
         let mut bytes = SpooledTempFile::new(MAX_SNAPSHOT_IN_MEMORY);
+        let mut buffer = vec![0; CHUNK_BYTES];
         for name in rewrite::files(disk)? {
             let file = disk.open(&name)?;
             let size = file.size()?;
-            for (offset, mut chunk) in chunks(size) {
-                file.read_at(offset, &mut chunk)?;
-                bytes.write_all(&chunk)?;
+            for (offset, length) in chunks(size) {
+                file.read_at(offset, &mut buffer[..length])?;
+                bytes.write_all(&buffer[..length])?;
             }
             files.push((name, size));
         }
@@ -393,21 +394,22 @@ impl Snapshot {
     /// Writes the files to `disk`, which must have none of them. They are not synced: [`rewrite::commit`] does that.
     fn restore(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.bytes.rewind()?;
+        let mut buffer = vec![0; CHUNK_BYTES];
         for (name, size) in &self.files {
             rewrite::create_parent(disk, name)?;
             let file = disk.create(name)?;
-            for (_, mut chunk) in chunks(*size) {
-                self.bytes.read_exact(&mut chunk)?;
-                file.append(&chunk)?;
+            for (_, length) in chunks(*size) {
+                self.bytes.read_exact(&mut buffer[..length])?;
+                file.append(&buffer[..length])?;
             }
         }
         Ok(())
     }
 }
 
-/// Returns an offset and a buffer for each part of a file of `size` bytes.
-fn chunks(size: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
-    (0..size).step_by(CHUNK_BYTES as usize).map(move |at| (at, vec![0; CHUNK_BYTES.min(size - at) as usize]))
+/// Returns the offset and the length of each part of a file of `size` bytes.
+fn chunks(size: u64) -> impl Iterator<Item = (u64, usize)> {
+    (0..size).step_by(CHUNK_BYTES).map(move |at| (at, (size - at).min(CHUNK_BYTES as u64) as usize))
 }
 
 fn cannot_undo(why: &str, remedy: &'static str) -> CommandError {
@@ -456,7 +458,8 @@ fn hash_of(path: &Path) -> Option<u64> {
 
 /// The limit of the entries: a few hundred thousand short commands.
 const MAX_LOG_BYTES: usize = 64 << 20;
-const CHUNK_BYTES: u64 = 1 << 20;
+/// A chunk stays in the processor's cache from its read to its write.
+const CHUNK_BYTES: usize = 256 << 10;
 /// The bytes of a snapshot that stay in memory. Data that a person has typed fits, and needs no room on a disk.
 const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;
 const NEEDS_ROOM: &str = "check that the disk has room for a second copy of the data";

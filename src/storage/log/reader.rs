@@ -115,7 +115,7 @@ impl SegmentReader {
     }
 }
 
-/// The read-ahead of a scan: large enough to hide the cost of a read, and small compared to a segment.
-const SCAN_BYTES: usize = 1 << 20;
+/// The read-ahead of a scan: large enough to hide the cost of a read, and small enough for the processor's cache.
+const SCAN_BYTES: usize = 256 << 10;
 /// The read-ahead of a merge: some dozens of small records if it copies most, and little waste if it copies few.
 const COPY_BYTES: usize = 4 << 10;
