@@ -370,3 +370,18 @@ const MAX_SCRIPT_MIB: usize = 16;
 const MAX_RECORDED_BYTES: usize = 12_000;
 /// The end of the lines in a script that the student did not type. Marking skips them.
 pub const TYPED_BY_LESSON: &str = "  # typed by the lesson";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_script_says_where_it_ends() {
+        let mut script = ReplayScript::default();
+        script.push(&"x".repeat(MAX_SCRIPT_MIB << 20));
+        script.push("put late 1");
+        let (text, caveats) = script.finish(0);
+        assert!(!text.contains("put late"));
+        assert_eq!(caveats, ["the script ends after the first 16 MiB of commands"]);
+    }
+}
