@@ -256,8 +256,8 @@ pub struct Cluster {
     world: World,
     observers: Observers,
     changes: change::ChangeLog,
-    /// The answers that their callers have not taken yet.
-    answers: BTreeMap<OperationId, Result<OpReport, Error>>,
+    /// The answers that their callers have not taken yet. Boxed, because a map moves its entries.
+    answers: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
     workload: workload::WorkloadState,
     history: history::SimHistory,
     transactions: crate::api::OpenTransactions,

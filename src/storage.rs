@@ -11,7 +11,7 @@
 //! `tests/stress/` and `tests/shuttle/main.rs` run more damage and thread schedules.
 
 pub mod cache;
-mod cache_line;
+pub(crate) mod cache_line;
 pub mod directory;
 pub mod disk;
 mod error;

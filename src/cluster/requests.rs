@@ -62,12 +62,12 @@ impl Cluster {
 
     /// Takes the answer of a started operation, if it has one.
     pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
-        self.answers.remove(&id)
+        self.answers.remove(&id).map(|answer| *answer)
     }
 
     /// Takes the answers of the operations that `of` selects.
     pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<OpReport, Error>> {
-        self.answers.extract_if(.., |id, _| of(*id)).collect()
+        self.answers.extract_if(.., |id, _| of(*id)).map(|(id, answer)| (id, *answer)).collect()
     }
 
     /// Plays events until a started operation has its answer.
@@ -119,6 +119,11 @@ impl Cluster {
         }
         let coordinator = coordinator?;
 
+        // In large tables, each replica's lookup would wait for memory.
+        for &replica in self.world.topology.replicas(key.token()).as_slice() {
+            self.world.store(replica).inspect(|store| store.prefetch(&key));
+        }
+
         self.world.clients.next_operation += 1;
         self.world.clients.counts.issued += 1;
 
@@ -139,7 +144,7 @@ impl Cluster {
         }
 
         // A coordinator can refuse a request at once. The caller then gets the error instead of an id.
-        let has_failed = self.answers.get(&id).is_some_and(Result::is_err);
+        let has_failed = self.answers.get(&id).is_some_and(|answer| answer.is_err());
         if has_failed && let Some(Err(error)) = self.take_answer(id) {
             return Err(error);
         }
@@ -289,7 +294,7 @@ impl Cluster {
         self.observers.observe(&self.world, Observation::Answered { id, client: &client, answer: &answer });
 
         if !self.on_workload_answer(id, &answer, took) {
-            self.answers.insert(id, answer);
+            self.answers.insert(id, Box::new(answer));
         }
 
         // This may have been the last client of a node that has left the ring.

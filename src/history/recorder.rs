@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::{Action, Moment, Operation, Outcome};
 use crate::api::{Error, ErrorCode, KeyAction, OpReport};
+use crate::storage::key_map::KeyMap;
 use crate::types::{Condition, Key, KeyChange, Time, Value};
 
 /// A history that grows. The default has no room, and records nothing.
@@ -20,7 +21,7 @@ pub struct HistoryRecorder {
     idle: BTreeSet<u64>,
     clients: u64,
     /// The keys of the operations, which share them. That makes a pass over a long history much faster.
-    keys: HashSet<Value>,
+    keys: KeyMap<Value>,
     /// The keys with a write that a history cannot express: a TTL, an increment, a transaction, or a condition on no
     /// value.
     inexpressible: BTreeSet<Value>,
@@ -69,12 +70,10 @@ impl HistoryRecorder {
             }
             return None;
         }
-        let key = self.keys.get(key.bytes()).cloned().unwrap_or_else(|| {
-            let new = Value::from(key.bytes());
-            self.bytes += size_of::<Value>() + new.len();
-            self.keys.insert(new.clone());
-            new
-        });
+        let key = Value::clone(self.keys.get_or_insert_with(key, || {
+            self.bytes += size_of::<(Key, Value)>() + key.bytes().len();
+            key.bytes().into()
+        }));
         if ttl.is_some() {
             self.inexpressible.insert(key.clone());
         }
@@ -145,7 +144,7 @@ impl HistoryRecorder {
 
     /// Returns the keys of the operations, in byte order.
     pub fn keys(&self) -> Vec<Value> {
-        BTreeSet::from_iter(&self.keys).into_iter().cloned().collect()
+        BTreeSet::from_iter(self.keys.iter().map(|(_, bytes)| bytes)).into_iter().cloned().collect()
     }
 
     /// Returns the history so far. A request without an answer is indeterminate.

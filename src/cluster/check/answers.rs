@@ -94,7 +94,10 @@ impl Checkers {
     ) {
         let Some(notes) = self.processes.get_mut(&node) else { return };
         let holds = |node, version| world.version_at(node, key) >= Some(version);
-        notes.write_starts.entry(id).or_insert_with(|| self.acks.start_write(key, replicas, world.now, holds));
+        notes
+            .write_starts
+            .entry(id)
+            .or_insert_with(|| Box::new(self.acks.start_write(key, replicas, world.now, holds)));
     }
 
     /// Looks at a replica's answer, just before its receiver handles it.
@@ -171,7 +174,7 @@ impl Checkers {
                 let write = acked_write(world, answer, entry);
                 let has_right_clocks = self.versions_right_since(world) <= start.at;
                 let lost_before = self.acks.lost_to_skew.count;
-                self.acks.on_stored(key, write, start, *newer, now);
+                self.acks.on_stored(key, write, *start, *newer, now);
                 if has_right_clocks && self.acks.lost_to_skew.count > lost_before {
                     let subject = format!("acknowledges version {} of {}", entry.version, shown(key));
                     let expected = "none, since the clocks are right";

@@ -30,7 +30,7 @@ use crate::types::{Key, NodeId, Version};
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct ProcessNotes {
     /// The state of the ack history at the start of each write that the node coordinates.
-    pub write_starts: BTreeMap<OperationId, WriteStart>,
+    pub write_starts: BTreeMap<OperationId, Box<WriteStart>>,
     /// The reads of values that it has served. STAT-1 compares this with the store's own count.
     pub values_read: u64,
     /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::push_bounded;
+use crate::storage::cache_line::prefetch_ends;
 use crate::types::{Key, NodeId, Time, Version};
 
 /// The trace of one run.
@@ -64,11 +65,18 @@ impl Trace {
         self.total += 1;
 
         if !self.is_hash_only {
-            if !ROUTINE_KINDS.contains(&event.kind) {
+            if !is_routine(event.kind) {
                 push_bounded(&mut self.landmarks, event.clone(), KEPT_LANDMARKS);
             }
-            push_bounded(&mut self.latest, event, KEPT_EVENTS);
+            self.keep(event);
         }
+    }
+
+    #[inline(always)]
+    fn keep(&mut self, event: TraceEvent) {
+        push_bounded(&mut self.latest, event, KEPT_EVENTS);
+        // The oldest events have left the processor's cache by the time that they are dropped.
+        self.latest.get(2).into_iter().for_each(prefetch_ends);
     }
 
     /// Drops the events kept so far, and keeps no more.
@@ -111,7 +119,7 @@ impl Trace {
         let matches = |event: &&TraceEvent| {
             (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind.eq_ignore_ascii_case(event.kind))
         };
-        let is_landmark = kind.is_some_and(|kind| !ROUTINE_KINDS.contains(&&*kind.to_ascii_lowercase()));
+        let is_landmark = kind.is_some_and(|kind| !is_routine(&kind.to_ascii_lowercase()));
         let kept = if is_landmark { &self.landmarks } else { &self.latest };
 
         // The search runs backwards, so that the limit keeps the newest events.
@@ -121,13 +129,16 @@ impl Trace {
     }
 }
 
+/// Returns true for the kinds of events that every operation causes.
+fn is_routine(kind: &str) -> bool {
+    matches!(kind, "start" | "phase" | "answer" | "replan" | "commit" | "upkeep")
+        || matches!(kind, "send" | "deliver" | "local" | "drop" | "cut" | "duplicate")
+}
+
 /// The trace's word for a completed repair.
 pub const REPAIRED: &str = "repaired";
 /// The trace's words for a change that passes to a new leader.
 pub const TAKEN_OVER: &str = "taken over";
-/// The kinds of events that every operation causes.
-const ROUTINE_KINDS: [&str; 12] =
-    ["start", "phase", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
 /// The number of other events kept: enough for a hundred nodes that see ten nodes die, return and die again.
 pub const KEPT_LANDMARKS: usize = 8_192;
 /// The number of events kept: about 1 MB, a fraction of a second of a busy run.

@@ -10,10 +10,11 @@ use crate::types::{Key, NodeId, Time};
 
 /// An entry of the event queue.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would cost each an allocation")]
 pub(crate) enum SimEvent {
     /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same in a duplicate.
-    Arrive { envelope: Envelope, is_damaged: bool, number: u64 },
+    ///
+    /// The box costs less than moving a large envelope into the queue and out again.
+    Arrive { envelope: Box<Envelope>, is_damaged: bool, number: u64 },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
     /// A node's wake-up time has come.
@@ -36,7 +37,7 @@ impl SimEvent {
     /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
     pub(crate) fn node(&self) -> Option<NodeId> {
         match *self {
-            Self::Arrive { envelope: Envelope { to, .. }, .. } => Some(to),
+            Self::Arrive { ref envelope, .. } => Some(envelope.to),
             Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
             _ => None,
         }

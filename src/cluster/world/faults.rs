@@ -401,7 +401,7 @@ impl World {
             TrapEffect::Repeat(more) => {
                 self.network.count_duplicate();
                 sink.observe(self, Observation::Duplicated(envelope));
-                let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
+                let duplicate = SimEvent::Arrive { envelope: Box::new(envelope.clone()), is_damaged: false, number };
                 self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
                 Some(delay)
             }

@@ -131,8 +131,8 @@ impl World {
     }
 
     /// Sends a message. A node's message to itself bypasses the network.
-    pub(crate) fn send(&mut self, mut envelope: Envelope, sink: &mut impl Sink) {
-        let Envelope { from, to, request_id, .. } = envelope;
+    pub(crate) fn send(&mut self, mut envelope: Box<Envelope>, sink: &mut impl Sink) {
+        let Envelope { from, to, request_id, .. } = *envelope;
         self.last_message += 1;
         let number = self.last_message;
         sink.observe(self, Observation::Sent { envelope: &envelope, number });
@@ -189,7 +189,13 @@ impl World {
     }
 
     /// Gives a message to its receiver. Returns false, and drops the message, if the receiver is down.
-    pub(crate) fn deliver(&mut self, envelope: Envelope, is_damaged: bool, number: u64, sink: &mut impl Sink) -> bool {
+    pub(crate) fn deliver(
+        &mut self,
+        envelope: Box<Envelope>,
+        is_damaged: bool,
+        number: u64,
+        sink: &mut impl Sink,
+    ) -> bool {
         let id = envelope.to;
         if envelope.travels() {
             self.network.arrived(!self.is_down(id));
@@ -205,7 +211,7 @@ impl World {
         }
 
         sink.observe(self, Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted });
-        self.step_node(id, |node, now| node.receive(now, envelope));
+        self.step_node(id, |node, now| node.receive(now, *envelope));
         sink.observe(self, Observation::Received(id));
         true
     }

@@ -3,15 +3,16 @@
 //! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
 //! every replica, and the real disk would be synced for every 100 ms of that time.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use crate::api::{Backend, Error, KeyAction, KeyRequest, RequestOptions};
-use crate::types::{Key, Time};
+use crate::types::{ByToken, Key, Time};
 
 /// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
 pub(super) struct PutWindow<B: Backend> {
     /// The oldest first.
     in_flight: VecDeque<PendingPut<B>>,
+    keys: HashSet<Key, ByToken<0>>,
     /// The bytes of their values.
     bytes: usize,
     /// The number of the last put that is acknowledged, as all before it are.
@@ -35,7 +36,7 @@ pub(super) struct FailedPut {
 
 impl<B: Backend> PutWindow<B> {
     pub fn new() -> Self {
-        PutWindow { in_flight: VecDeque::new(), bytes: 0, acknowledged: 0, took: Time(0) }
+        PutWindow { in_flight: VecDeque::new(), keys: HashSet::default(), bytes: 0, acknowledged: 0, took: Time(0) }
     }
 
     /// Starts a put, and waits until there is room for the next. After an error no put is in flight.
@@ -49,7 +50,7 @@ impl<B: Backend> PutWindow<B> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
             Ok(request) => {
                 // Of two concurrent puts of a key either may win, but the later line must.
-                while self.in_flight.iter().any(|put| put.key == request.key) {
+                while self.keys.contains(&request.key) {
                     self.wait_for_oldest(backend)?;
                 }
                 let key = request.key.clone();
@@ -60,6 +61,7 @@ impl<B: Backend> PutWindow<B> {
         match started {
             Ok(put) => {
                 self.bytes += put.bytes;
+                self.keys.insert(put.key.clone());
                 self.in_flight.push_back(put);
             }
             Err(error) => {
@@ -89,6 +91,7 @@ impl<B: Backend> PutWindow<B> {
     fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
         let Some(mut oldest) = self.in_flight.pop_front() else { return Ok(()) };
         self.bytes -= oldest.bytes;
+        self.keys.remove(&oldest.key);
         let before = virtual_time(backend);
         match backend.wait_for(&mut oldest.pending) {
             Ok(report) => {
@@ -101,6 +104,7 @@ impl<B: Backend> PutWindow<B> {
             Err(error) => {
                 let number = self.acknowledged + 1;
                 let last_sent = number + self.in_flight.len() as u64;
+                self.keys.clear();
                 for mut put in self.in_flight.drain(..) {
                     // The backend keeps an answer until it is taken.
                     drop(backend.wait_for(&mut put.pending));
@@ -117,7 +121,7 @@ fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
 
 /// The first puts go one at a time, so that those of a small file can be followed on the page.
 const SEQUENTIAL_PUTS: u64 = 10_000;
-/// Enough for many records in each commit.
-const MAX_PUTS: usize = 256;
+/// Enough for many records in each commit. More would no longer fit into the processor's cache.
+const MAX_PUTS: usize = 128;
 /// It bounds the memory for large values.
 const MAX_BYTES: usize = 1 << 20;

@@ -116,7 +116,7 @@ fn detects_accepted_corrupt_gossip() {
     cluster.observers.checkers.after_message(&cluster.world, B, before.unwrap());
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.world.deliver(
-        Envelope {
+        Box::new(Envelope {
             from: A,
             run: RunId(0),
             log: None,
@@ -124,7 +124,7 @@ fn detects_accepted_corrupt_gossip() {
             to: B,
             request_id: RequestId::Agent,
             body: Body::Agent(gossip),
-        },
+        }),
         true,
         0,
         &mut cluster.observers,

@@ -65,11 +65,11 @@ impl Trace {
         kind: &'static str,
         digest: u64,
     ) {
-        if self.is_hash_only || envelope.is_chatter() {
-            let numbers = [now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
-            self.hash_fields(numbers, [kind, envelope.name()], envelope.key());
-        } else {
-            self.record(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind) });
+        let numbers = [now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
+        self.hash_fields(numbers, [kind, envelope.name()], envelope.key());
+        if !self.is_hash_only && !envelope.is_chatter() {
+            self.total += 1;
+            self.keep(TraceEvent { digest, ..message_event(now, envelope, [node, peer], kind) });
         }
     }
 
@@ -201,6 +201,7 @@ fn end_name(kind: ChangeKind, outcome: &ChangeOutcome) -> &'static str {
 }
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
+#[inline(always)]
 fn message_event(now: Time, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: &'static str) -> TraceEvent {
     TraceEvent {
         what: envelope.name(),

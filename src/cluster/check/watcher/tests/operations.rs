@@ -15,21 +15,26 @@ fn decided(op: ClientOp) -> (Cluster, ClientAnswer) {
     loop {
         let (at, event) = cluster.world.queue.pop().unwrap();
         cluster.world.now = at;
-        let SimEvent::Arrive { envelope: envelope @ Envelope { to: A, body: Body::Answer(_), .. }, number, .. } =
-            &event
-        else {
-            cluster.play(event);
-            continue;
+        let (envelope, number) = match event {
+            SimEvent::Arrive { envelope, number, .. }
+                if matches!(*envelope, Envelope { to: A, body: Body::Answer(_), .. }) =>
+            {
+                (envelope, number)
+            }
+            other => {
+                cluster.play(other);
+                continue;
+            }
         };
 
-        cluster.world.deliver(envelope.clone(), false, *number, &mut cluster.observers);
+        cluster.world.deliver(envelope, false, number, &mut cluster.observers);
         let mut outputs = Vec::new();
         cluster.world.step_node(A, |node, _| node.swap_outputs(&mut outputs));
         for output in outputs {
             match output {
                 NodeOutput::Answer(answer) => return (cluster, *answer),
                 NodeOutput::Conclusion(..) => unreachable!("no key has an intent"),
-                NodeOutput::Send(envelope) => cluster.world.send(envelope, &mut cluster.observers),
+                NodeOutput::Send(envelope) => cluster.world.send(Box::new(envelope), &mut cluster.observers),
                 NodeOutput::Event(event) => {
                     cluster.observers.observe(&cluster.world, Observation::Reported { node: A, event: &event })
                 }
