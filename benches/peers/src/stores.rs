@@ -8,6 +8,7 @@ use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 /// A store in a directory.
 pub trait Store: Sync + Sized {
     const NAME: &str;
+    const HAS_COMPARABLE_WRITES: bool = true;
 
     /// Creates the store, or opens it again.
     fn open(directory: &Path) -> Result<Self>;
@@ -68,6 +69,7 @@ const TABLE: TableDefinition<&[u8], &[u8]> = TableDefinition::new("data");
 
 impl Store for redb::Database {
     const NAME: &str = "redb";
+    const HAS_COMPARABLE_WRITES: bool = false;
 
     fn open(directory: &Path) -> Result<Self> {
         Ok(Self::create(directory.join("data.redb"))?)

@@ -1,0 +1,89 @@
+//! The parts that kvsim has written itself, beside the crates that it could use in their place.
+
+use std::collections::HashMap;
+use std::hint::black_box;
+use std::num::NonZeroUsize;
+use std::sync::Mutex;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use kvsim::internals::storage::cache::{Cache, CacheIndex, CacheLimit};
+use kvsim::internals::storage::key_map::KeyMap;
+use kvsim::internals::types::{ByToken, Value, Version};
+use kvsim::ring::{Member, Ring};
+use kvsim::{Key, NodeId};
+
+use crate::data::{key, scatter, value};
+use crate::table::{Plan, median, print_head, print_row, rate};
+
+/// The work, kvsim's rate, the peer, and its rate.
+type Row = (&'static str, f64, &'static str, f64);
+
+pub fn compare(plan: &Plan) -> Result<()> {
+    let keys = (0..plan.keys).map(|number| Key::new(key(number))).collect::<Result<Vec<_>, _>>()?;
+    let rounds = plan.repeat(|| Ok([&rings(&keys)[..], &tables(&keys), &caches(&keys)?].concat()))?;
+
+    print_head(plan, &format!("The parts, {} keys, one thread; operations per second", plan.keys));
+    for (index, &(work, _, peer, _)) in rounds[0].iter().enumerate() {
+        let ours = median(rounds.iter().map(|round| round[index].1));
+        print_row(work, ours, peer, median(rounds.iter().map(|round| round[index].3)));
+    }
+    Ok(())
+}
+
+/// Both rings have 100 nodes with 128 virtual nodes each, and hash the key's bytes.
+fn rings(keys: &[Key]) -> [Row; 1] {
+    let member = |id| Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: 128 };
+    let ours = Ring::new(&Vec::from_iter((1..=100).map(member)), 3);
+    let mut theirs = hashring::HashRing::new();
+    theirs.batch_add((1..=100_u32).flat_map(|node| (0..128_u32).map(move |vnode| (node, vnode))).collect());
+
+    let our_rate = each(keys, |key| Key::new(key.bytes()).map(|key| ours.owners(key.token()).as_slice()[0]));
+    [("ring: owner of a key", our_rate, "hashring", each(keys, |key| theirs.get(&key.bytes()).copied()))]
+}
+
+/// The standard `HashMap` is hashbrown. Both maps take the token as the hash, and a slot has 32 bytes.
+fn tables(keys: &[Key]) -> [Row; 2] {
+    let mut ours = KeyMap::default();
+    let mut theirs = HashMap::<Key, [u64; 4], ByToken<0>>::default();
+    let our_inserts = each(keys, |key| *ours.get_or_insert_with(key, || [0_u64; 4]));
+    let their_inserts = each(keys, |key| theirs.insert(key.clone(), [0; 4]));
+
+    let shuffled =
+        Vec::from_iter((0..).take(keys.len()).map(|number| keys[scatter(number) as usize % keys.len()].clone()));
+    let our_gets = each(&shuffled, |key| ours.get(key).copied());
+    let their_gets = each(&shuffled, |key| theirs.get(key).copied());
+    [("table: insert", our_inserts, "hashbrown", their_inserts), ("table: get", our_gets, "hashbrown", their_gets)]
+}
+
+/// Both caches are behind a lock, and have room for a tenth of the keys. The table finds kvsim's index of a value in the
+/// lookup that a read needs anyway.
+fn caches(keys: &[Key]) -> Result<[Row; 2]> {
+    let capacity = keys.len() / 10;
+    let ours = Cache::new(CacheLimit::Entries(capacity));
+    let theirs =
+        lru::LruCache::with_hasher(NonZeroUsize::new(capacity).context("too few keys")?, ByToken::<0>::default());
+    let theirs = Mutex::new(theirs);
+    let theirs = || theirs.lock().expect("no thread has panicked");
+
+    let value = Value::from(value(0, 0));
+    let mut indices: Vec<CacheIndex> = Vec::with_capacity(keys.len());
+    let our_puts = each(keys, |key| indices.push(ours.put(key, Version::ZERO, value.clone())));
+    let their_puts = each(keys, |key| theirs().put(key.clone(), value.clone()));
+
+    // Shards fill unevenly, so only the newer half is sure to be there.
+    let newest = |number| keys.len() - 1 - scatter(number) as usize % (capacity / 2);
+    let cached = Vec::from_iter((0..).take(keys.len()).map(newest).map(|at| (keys[at].clone(), indices[at])));
+    let our_hits = each(&cached, |(key, index)| ours.get(key, Version::ZERO, *index).expect("a hit"));
+    let their_hits = each(&cached, |(key, _)| theirs().get(key).cloned().expect("a hit"));
+    Ok([("cache: hit", our_hits, "lru", their_hits), ("cache: eviction", our_puts, "lru", their_puts)])
+}
+
+/// Returns the items per second at which `work` takes them.
+fn each<T, R>(items: &[T], mut work: impl FnMut(&T) -> R) -> f64 {
+    let started = Instant::now();
+    for item in items {
+        black_box(work(item));
+    }
+    rate(items.len() as u64, started)
+}
