@@ -160,6 +160,9 @@ pub struct NodeConfig {
     pub rng: Rng,
 }
 
+/// Boxed, because a map moves its entries and an operation has about a kilobyte.
+type RunningTask = (Box<Task>, Box<Operation>);
+
 /// One node. The docs of this module explain its rules.
 #[derive(Debug)]
 pub struct Node {
@@ -173,8 +176,8 @@ pub struct Node {
     clock_watch: ClockWatch,
     hints: Hints,
     rng: Rng,
-    /// Boxed, because a map moves its entries and an operation has about a kilobyte.
-    tasks: BTreeMap<TaskId, (Box<Task>, Box<Operation>)>,
+    /// A task that is being driven leaves `None` in its place. That is cheaper than removing it for every reply.
+    tasks: BTreeMap<TaskId, Option<RunningTask>>,
     /// The time at which each task is due.
     timers: BTreeSet<(Time, TaskId)>,
     /// The updates of each key that have no answer yet. Only the first one runs.

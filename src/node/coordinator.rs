@@ -3,8 +3,6 @@
 //! The plan and the operation make all decisions, with one exception. If the coordinator believes that too few
 //! replicas are alive, it sends nothing and fails the request at once (KV-6).
 
-use std::collections::btree_map;
-
 use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
@@ -204,14 +202,14 @@ impl Node {
     }
 
     /// Returns the running tasks, the oldest first.
-    pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Task> {
-        self.tasks.values().map(|(task, _)| task.as_ref())
+    pub fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.tasks.values().flatten().map(|(task, _)| task.as_ref())
     }
 
     /// Returns the task that would accept a reply with `request_id`.
     pub fn task_of(&self, request_id: &RequestId) -> Option<&Task> {
         let RequestId::Task { run, task, attempt, .. } = request_id else { return None };
-        let (task, _) = self.tasks.get(task)?;
+        let (task, _) = self.tasks.get(task)?.as_ref()?;
         (*run == self.run && *attempt == task.attempt).then_some(task)
     }
 
@@ -371,6 +369,7 @@ impl Node {
                 Step::Wait => break,
                 Step::Drained => {
                     self.timers.remove(&(task.wake_at, task.id));
+                    self.tasks.remove(&task.id);
                     return;
                 }
             }
@@ -386,7 +385,7 @@ impl Node {
             self.timers.insert((wake_at, task.id));
             task.wake_at = wake_at;
         }
-        self.tasks.insert(task.id, (task, operation));
+        self.tasks.insert(task.id, Some((task, operation)));
     }
 
     /// Runs the tasks whose timers are due.
@@ -395,7 +394,7 @@ impl Node {
             && at <= now.monotonic
         {
             self.timers.pop_first();
-            let Some((mut task, mut operation)) = self.tasks.remove(&id) else { continue };
+            let Some((mut task, mut operation)) = self.tasks.get_mut(&id).and_then(Option::take) else { continue };
             task.wake_at = Time::NEVER;
 
             // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
@@ -410,7 +409,7 @@ impl Node {
 
     /// Ends all tasks as if their deadlines had come.
     pub(super) fn time_out_tasks(&mut self, now: &Now) {
-        for (task, mut operation) in std::mem::take(&mut self.tasks).into_values() {
+        for (task, mut operation) in std::mem::take(&mut self.tasks).into_values().flatten() {
             operation.on_time(task.request.deadline);
             self.drive(now, task, operation);
         }
@@ -418,14 +417,9 @@ impl Node {
 
     pub(super) fn on_task_answer(&mut self, now: &Now, from: NodeId, to: (TaskId, u8), answer: Result<Reply, Refusal>) {
         let (task_id, attempt) = to;
-        let btree_map::Entry::Occupied(slot) = self.tasks.entry(task_id) else { return };
-        let (task, _) = slot.get();
-        if task.attempt != attempt {
-            return;
-        }
-
+        let Some(slot) = self.tasks.get_mut(&task_id) else { return };
         // `drive` puts the task back, unless this answer ends it.
-        let (mut task, mut operation) = slot.remove();
+        let Some((mut task, mut operation)) = slot.take_if(|(task, _)| task.attempt == attempt) else { return };
         if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
             task.confirmed.push(from);
         }

@@ -382,7 +382,7 @@ fn restarted_node_receives_missed_writes() {
     net.start(2, nothing, None);
     net.advance(Time(5 * Time::SECOND.0));
     assert_eq!(["early", "late", "later"].map(|key| net.value(2, key)), ["1", "2", "4"].map(|v| Some(v.to_owned())));
-    assert!(net.nodes.values().all(|node| node.hints().is_empty() && node.tasks().len() == 0));
+    assert!(net.nodes.values().all(|node| node.hints().is_empty() && node.tasks.is_empty()));
 }
 
 /// The node gossips an incarnation that is not on its disk. It does not vote, because a vote must be durable first.

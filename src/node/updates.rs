@@ -46,7 +46,7 @@ impl Node {
         queue.get_mut().retain(|id| *id != task.id);
         let Some(next) = queue.get().front() else { return drop(queue.remove()) };
 
-        if was_running && let Some((next, operation)) = self.tasks.get_mut(next) {
+        if was_running && let Some(Some((next, operation))) = self.tasks.get_mut(next) {
             operation.begin();
             // A timer starts it. A call from here would nest as deep as the queue is long, if all deadlines have come.
             self.timers.remove(&(next.wake_at, next.id));

@@ -35,7 +35,7 @@ impl NodeLoop {
                 "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
                 "leader": agent.leader().map(|leader| self.name(leader)), "term": agent.election().term(),
                 "keys": stats.keys, "tombstones": stats.tombstones, "log_bytes": stats.log_bytes,
-                "in_flight": self.node.tasks().len(), "hints": self.node.hints().counts().pending,
+                "in_flight": self.node.tasks().count(), "hints": self.node.hints().counts().pending,
                 "operations": { "ok": counts.ok, "failed": counts.failed, "indeterminate": counts.indeterminate },
             }),
             // A client computes the ring from this page.
@@ -127,7 +127,7 @@ impl NodeLoop {
 
         [
             family("operations_total", "Operations that this node coordinated, by outcome.", ended),
-            figure("operations_in_flight", "Operations in flight.", self.node.tasks().len() as u64),
+            figure("operations_in_flight", "Operations in flight.", self.node.tasks().count() as u64),
             figure("keys", "Keys with a value in this node's table.", stats.keys),
             figure("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
             figure("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
