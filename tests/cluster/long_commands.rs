@@ -58,8 +58,8 @@ fn join_and_dump_report_progress() {
     let (result, reports) = run(&mut cluster, command("addnode node4"), || {});
     assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let dump = Command::Dump { path: folder.path().join("all.tsv"), options: RequestOptions::default() };
+    let directory = tempfile::tempdir().unwrap();
+    let dump = Command::Dump { path: directory.path().join("all.tsv"), options: RequestOptions::default() };
     assert_eq!(run(&mut cluster, dump, || {}).1, [80]);
 }
 

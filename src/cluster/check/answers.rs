@@ -19,20 +19,21 @@ impl Checkers {
     /// Most values are on several replicas, and a version names one value. So only the first replica's log is read for it.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
         for (id, process) in world.processes() {
-            let twins = |key: &Key| {
+            let other_replicas = |key: &Key| {
                 let replicas = world.topology.replicas(key.token());
                 replicas.as_slice().iter().copied().filter(move |other| *other != id && replicas.contains(id))
             };
             let holds = |node, key: &Key, version| world.store(node).is_some_and(|it| it.has_plain_value(key, version));
-            let is_known = |key: &Key, version| twins(key).any(|other| other < id && holds(other, key, version));
+            let is_known =
+                |key: &Key, version| other_replicas(key).any(|other| other < id && holds(other, key, version));
 
             process.replica().store().each_entry_except(is_known, &mut |key, entry| {
-                twins(&key).filter_map(|other| world.store(other)).for_each(|store| store.prefetch(&key));
+                other_replicas(&key).filter_map(|other| world.store(other)).for_each(|store| store.prefetch(&key));
                 let replicas = world.topology.replicas(key.token()).as_slice();
                 let mut running = replicas.iter().filter_map(|id| world.process(*id));
                 let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
                 let mut holders = NodeList::from_iter([id]);
-                holders.extend(twins(&key).filter(|other| *other > id && holds(*other, &key, entry.version)));
+                holders.extend(other_replicas(&key).filter(|other| *other > id && holds(*other, &key, entry.version)));
                 self.acks.on_recovered(&key, &entry, holders, replicas, is_deleted);
             })?;
         }
