@@ -181,7 +181,7 @@ impl RingChange {
     /// Continues the change that is under way in `topology`, after a crash of the leader or of the whole process.
     pub fn resume(topology: Arc<Topology>, now: Time) -> RingChange {
         debug_assert!(topology.stage().is_some(), "there is a change to resume");
-        Rebalance { has_copied: true, aborted_by: None }.start(topology, now)
+        Rebalance::resumed().start(topology, now)
     }
 
     /// Starts a change that keeps the ring and only gives it the voters that it should have.
@@ -302,7 +302,7 @@ impl RingChange {
             (Reply::Fenced { .. }, ..) if rebalance::is_handing_over(run) => run.fence_all(),
             (reply, Some(stream), _) => run.on_stream_reply(stream, &sent.request, reply),
             (Reply::Digests { digests, .. }, _, ChangeMachine::Rebalance(rebalance)) => {
-                rebalance.on_digests(run, from, &digests);
+                rebalance.on_digests(run, from, &sent.request, digests);
             }
             (Reply::Digests { digests, now }, _, ChangeMachine::Repair(repair)) => {
                 repair.on_digests(from, &sent.request, digests, now);

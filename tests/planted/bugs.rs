@@ -107,6 +107,7 @@ bugs! {
     L30 "RING-7" "a node that lost synced records believes its log that it is the only voter"
     L31 "KV-1" "a new run of a node confirms the pages that its power loss took"
     L32 "KV-3" "a restore does not shut out the writes that its node has acknowledged and lost"
+    L33 "MOVE-3" "an old owner discards a range although the digest of a new one differs"
     L40 "AV-2" "a repair fetches all missing values in one message, however large they are"
     L41 "AV-1" "replicas refuse versions from the future, and a clock that has been there stays there"
     L42 "KV-10" "a write is acknowledged although a version from the future hides it"

@@ -95,7 +95,7 @@ fn search(bug: Bug) -> Search {
     };
     let scene = |scene| Search::Runs(Runs { name: "scene", kind: Kind::Scene(scene), most: 20 });
     match bug {
-        Bug::B01 => runs(Profile::Membership, 300, 2_000),
+        Bug::B01 | Bug::L33 => runs(Profile::Membership, 300, 2_000),
         Bug::B02 => runs(Profile::Membership, 300, 200),
         Bug::B03 => Search::Test("protocol::election::tests::scripts::proposal"),
         Bug::B05 => runs(Profile::Membership, 300, 200),

@@ -11,6 +11,10 @@
 //! on. The last topology has no stage, and only needs to be announced. Clearing the data and replacing voters consist of
 //! that last step alone.
 //!
+//! A confirmation names every key, so for small values it takes more bytes than the copy did. If more than a page has
+//! moved, Retiring therefore compares digests first, and an old owner pushes only the ranges that differ. Those include the
+//! ranges that clients have written to since the fence.
+//!
 //! Until ReadBoth is published the change can abort, by publishing the old ring again. After that it only goes forward.
 //! A leaving node that falls silent before ReadBoth stays: a write acknowledged at level ONE may exist only there.
 //! It also stays if all other nodes have lost their votes.
@@ -36,12 +40,19 @@ use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange};
 #[derive(Debug, Default)]
 pub struct Rebalance {
     /// True if copying was started before. Keys that arrive again must not be counted again.
-    pub has_copied: bool,
+    has_copied: bool,
     /// The silent node because of which the old ring was published again.
-    pub aborted_by: Option<NodeId>,
+    aborted_by: Option<NodeId>,
+    /// The digests that old and new owners have sent since the fence of [`Stage::Retiring`].
+    digests: BTreeMap<NodeId, BTreeMap<TokenRange, RangeDigest>>,
 }
 
 impl Rebalance {
+    /// Returns the machine for a change that an earlier leader has begun.
+    pub fn resumed() -> Rebalance {
+        Rebalance { has_copied: true, ..Rebalance::default() }
+    }
+
     /// Starts by publishing `topology`.
     pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
         RingChange { run: ChangeRun::new(topology, now), machine: ChangeMachine::Rebalance(self) }
@@ -68,10 +79,12 @@ impl Rebalance {
         match (stage, &run.phase) {
             (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
             (Some(Stage::Copying), ChangePhase::Fence) => self.start_copying(run),
-            (Some(Stage::Copying | Stage::Retiring), ChangePhase::Stream) => run.sync(BTreeMap::new()),
+            (Some(Stage::Copying), ChangePhase::Stream) => run.sync(BTreeMap::new()),
             (Some(Stage::Copying), ChangePhase::Sync) => publish_stage(run, Stage::ReadBoth),
             (Some(Stage::ReadBoth), ChangePhase::Fence) => publish_stage(run, Stage::Retiring),
-            (Some(Stage::Retiring), ChangePhase::Fence) => start_retiring(run),
+            (Some(Stage::Retiring), ChangePhase::Fence) => self.start_retiring(run),
+            (Some(Stage::Retiring), ChangePhase::Digest) => self.push_differences(run),
+            (Some(Stage::Retiring), ChangePhase::Stream) => self.sync_new_owners(run),
             (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
             (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
             (None, ChangePhase::Fence) => self.finish(run),
@@ -94,10 +107,17 @@ impl Rebalance {
         }
     }
 
-    /// Handles the digest of the last node. It stays if it holds a value, or may have lost one.
-    pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, digests: &[RangeDigest]) {
-        let stays = digests.iter().any(|digest| digest.versions > digest.tombstones) || run.recovering.contains(&node);
-        if stays { self.abort(run, node) } else { run.stream(StreamPlan::default()) }
+    /// Handles the digests with which `node` has answered `request`.
+    pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, request: &Request, digests: Vec<RangeDigest>) {
+        if is_last_node_leaving(run) {
+            // It stays if it holds a value, or may have lost one.
+            let has_value = digests.iter().any(|digest| digest.versions > digest.tombstones);
+            let stays = has_value || run.recovering.contains(&node);
+            if stays { self.abort(run, node) } else { run.stream(StreamPlan::default()) }
+        } else if let Request::Digest { groups, .. } = request {
+            let ranges = groups.iter().flat_map(|group| group.iter().copied());
+            self.digests.entry(node).or_default().extend(ranges.zip(digests));
+        }
     }
 
     fn start_copying(&mut self, run: &mut ChangeRun) {
@@ -137,6 +157,51 @@ impl Rebalance {
             }
         }
         Ok(plan)
+    }
+
+    /// Starts the last hand-over: each old owner pushes what the new ones do not confirm.
+    fn start_retiring(&mut self, run: &mut ChangeRun) {
+        // The stage begins again after a node has restarted, and that node may have lost what it had.
+        self.digests.clear();
+
+        let record = run.topology.record();
+        let copied: u64 = run.moved.pairs.values().map(|pair| pair.keys).sum();
+        if is_last_node_leaving(run) {
+            // The fence follows every write there was, so its digest is final.
+            let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
+            let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
+            run.enter(ChangePhase::Digest, requests);
+        } else if copied > run.limits.page_keys as u64 {
+            request_digests(run);
+        } else {
+            self.push_differences(run);
+        }
+    }
+
+    /// Streams each range from its old owners to its new ones, unless their digests have shown that they hold the same.
+    ///
+    /// An old owner takes no write behind the fence, and a new one syncs before it sends a digest. So equal digests prove
+    /// as much as a confirmation.
+    fn push_differences(&self, run: &mut ChangeRun) {
+        let mut plan = StreamPlan::default();
+        for moved in run.topology.moves() {
+            let digest = |node: NodeId| self.digests.get(&node)?.get(&moved.range);
+            for &loser in moved.old.without(&moved.new).as_slice() {
+                for &owner in moved.new.as_slice() {
+                    let is_equal = digest(loser).zip(digest(owner)).is_some_and(|(old, new)| old.holds_same(new));
+                    if !is_equal {
+                        plan.add(StreamKind::Push, &[loser], &[owner], moved.range);
+                    }
+                }
+            }
+        }
+        run.stream(plan);
+    }
+
+    /// Syncs the receivers. A node that has sent digests is asked too: its answer shows whether it has restarted since.
+    fn sync_new_owners(&self, run: &mut ChangeRun) {
+        let sync = Request::Sync { epoch: run.topology.epoch(), floors: Vec::new() };
+        run.sync(self.digests.keys().map(|&node| (node, sync.clone())).collect());
     }
 
     /// Ends the change, once its last topology is announced. The new ring may need other voters first.
@@ -199,27 +264,40 @@ fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> 
     Ok(answering.as_slice().iter().copied().take(count).collect())
 }
 
-/// Starts the last hand-over: each old owner pushes what the new ones do not confirm.
-fn start_retiring(run: &mut ChangeRun) {
-    let record = run.topology.record();
-    if record.next_members().is_empty() && !is_forced(run) {
-        // The last node leaves. The fence follows every write there was, so its digest is final.
-        let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
-        let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
-        run.enter(ChangePhase::Digest, requests);
-        return;
+/// Asks the old and the new owners of the ranges that change hands for a digest of each.
+fn request_digests(run: &mut ChangeRun) {
+    let mut ranges: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
+    for moved in run.topology.moves() {
+        let losers = run.answering(&moved.old.without(&moved.new));
+        if !losers.is_empty() {
+            for &node in losers.as_slice().iter().chain(run.answering(&moved.new).as_slice()) {
+                ranges.entry(node).or_default().push(Arc::from([moved.range]));
+            }
+        }
     }
 
-    let mut plan = StreamPlan::default();
-    for moved in run.topology.moves() {
-        plan.add(StreamKind::Push, moved.old.without(&moved.new).as_slice(), moved.new.as_slice(), moved.range);
+    let epoch = run.topology.epoch();
+    let mut requests = Vec::new();
+    for (node, ranges) in ranges {
+        let batches = ranges.chunks(run.limits.digest_ranges);
+        requests.extend(batches.map(|groups| (node, Request::Digest { epoch, groups: groups.to_vec() })));
     }
-    run.stream(plan);
+    run.enter(ChangePhase::Digest, requests);
+}
+
+/// Returns true if the ring becomes empty without force.
+fn is_last_node_leaving(run: &ChangeRun) -> bool {
+    run.topology.record().next_members().is_empty() && !is_forced(run)
 }
 
 /// Returns true during the last hand-over, from which there is no way back.
 pub fn is_handing_over(run: &ChangeRun) -> bool {
-    run.topology.stage() == Some(Stage::Retiring) && matches!(run.phase, ChangePhase::Stream | ChangePhase::Sync)
+    run.topology.stage() == Some(Stage::Retiring)
+        && match run.phase {
+            ChangePhase::Digest => !is_last_node_leaving(run),
+            ChangePhase::Stream | ChangePhase::Sync => true,
+            _ => false,
+        }
 }
 
 /// Fences the nodes that were left out, if the last hand-over lacks a majority. One of them may be back, while the node

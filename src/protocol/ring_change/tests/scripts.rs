@@ -12,7 +12,7 @@ use crate::protocol::testing::{Scripted, entry, ids, list, millis, scripts, vers
 scripts!(
     Driver,
     "ring_change",
-    [clear, hand_off, join, join_aborted, new_leader, remove, repair, repair_floor, restore]
+    [clear, hand_off, join, join_aborted, new_leader, remove, repair, repair_floor, restore, retire_by_digests]
 );
 
 #[derive(goldenscript::Command)]
@@ -55,6 +55,10 @@ enum Command {
     Repair,
     /// Makes the repair that was started halve each unequal part that has more versions than this.
     HalveAbove(u64),
+    /// Tells the change that was started that a page has so many keys.
+    PageKeys(usize),
+    /// Reports that a node has answered the change from a new run.
+    Restarted(u32),
     /// Starts [`Change::HandOff`].
     HandOff(u32),
     /// Starts [`Change::Restore`].
@@ -109,6 +113,13 @@ impl Scripted for Driver {
             Command::HalveAbove(repair_versions) => {
                 let limits = Limits { repair_versions, repair_parts: 2, ..Limits::DEFAULT };
                 self.change().configure(SILENCE_TIMEOUT, limits);
+            }
+            Command::PageKeys(page_keys) => {
+                self.change().configure(SILENCE_TIMEOUT, Limits { page_keys, ..Limits::DEFAULT });
+            }
+            Command::Restarted(node) => {
+                self.round.clear();
+                self.change().on_restart(NodeId(node));
             }
             Command::HandOff(node) => self.start(Change::HandOff(NodeId(node))),
             Command::Restore(node) => self.start(Change::Restore(NodeId(node))),
