@@ -1,6 +1,6 @@
 //! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the actual transfers.
 //!
-//! The minimum is counted key by key, over the keys that have a value at the start. It uses the naive owner function,
+//! The minimum is counted over the keys that have a value at the start. It uses the naive owner function,
 //! which shares no code with the ring, so it also checks the ring. The comparison with `hash mod N` uses the keys from
 //! before or after the change, whichever have more copies, because clients may write in between.
 
@@ -16,7 +16,7 @@ use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::naive::NaiveRing;
 use crate::ring::topology::Topology;
 use crate::ring::{Member, Ring};
-use crate::types::{Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Value};
+use crate::types::{Epoch, Key, MAX_COPIES, NodeId, Replicas, Time, Token, TokenRange, Value};
 
 /// With fewer keys, chance decides how many get a new primary, and not the placement.
 const MIN_KEYS: usize = 100;
@@ -32,8 +32,8 @@ pub struct MoveTracker {
     pub members: Vec<Member>,
     /// The figures that are known at the start. The others are empty.
     expected: RingChangeReport,
-    /// The primaries of the keys that had a value at the start.
-    primaries: PrimaryMoves,
+    /// The keys of the [report](MoveTracker::report), by their old and new primary.
+    pub primaries: PrimaryMoves,
     /// Copies sent to a node that should not have them, or should not get them from this change.
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
@@ -81,7 +81,11 @@ impl MoveTracker {
         let new = MemberSet::new(after, copies);
         let keys = &stored.keys;
 
-        let KeyMoves { moved_keys, minimum, mut named_keys, modulo_moved, primaries } = old.moves_to(&new, keys);
+        let KeyMoves { moved_keys, minimum, modulo_moved, primaries } = old.moves_to(&new, keys);
+        // The report names all moved keys or none. One key more than the limit shows that there are too many.
+        let is_moved = |key: &&Key| gained(old.ring.owners(key.token()), new.ring.owners(key.token())) > 0;
+        let named_keys = keys.iter().filter(is_moved).take(NAMED_KEYS + 1);
+        let mut named_keys: Vec<Vec<u8>> = named_keys.map(|key| key.bytes().to_vec()).collect();
         named_keys.sort_unstable();
 
         let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
@@ -124,33 +128,53 @@ impl MoveTracker {
     /// Observes a request that the change sends to the node `to`.
     pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
+        // The entries come in the order of their tokens, so most have the same owners as the one before.
+        let mut necessary = None;
         for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
+            let token = key.token();
             if entry.visible(now).is_none() {
                 self.expired.insert((key.clone(), to));
                 continue;
             }
+            if necessary.is_some_and(|range: TokenRange| range.contains(token)) {
+                continue;
+            }
 
-            let old = self.before.ring.owners(key.token());
-            let new = self.after.ring.owners(key.token());
+            let old = self.before.ring.owners(token);
+            let new = self.after.ring.owners(token);
             // A copy is necessary if its receiver is the joiner, or if a leaving node was a replica of the key.
             let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
             if new.contains(to) && old.contains(to) {
                 self.caught_up.insert((key.clone(), to));
             } else if !new.contains(to) || !self.members.iter().any(causes_it) {
                 self.between_others.insert((key.clone(), to));
+            } else {
+                let last = self.before.ring.arc_end(token).min(self.after.ring.arc_end(token));
+                necessary = Some(TokenRange { first: token, last });
             }
         }
     }
 
-    /// Reports the completed change. `topology` and `stored` describe the cluster after it.
-    pub fn report(
-        &self,
-        topology: &Topology,
-        pairs: Vec<PairReport>,
-        lost: &[Key],
-        stored: &StoredKeys,
-        took: Time,
-    ) -> RingChangeReport {
+    /// Returns true if a cluster with so many `copies` has gained keys during the change.
+    pub fn has_grown(&self, copies: u64) -> bool {
+        copies > self.expected.copies
+    }
+
+    /// Counts the keys that are `stored` after the change, if clients have added some during it.
+    pub fn recount(&mut self, stored: &StoredKeys) {
+        let copies = stored.copies.values().sum();
+        if self.has_grown(copies) {
+            // The figures stand side by side, so all of them must count the same keys.
+            let KeyMoves { modulo_moved, primaries, .. } = self.before.moves_to(&self.after, &stored.keys);
+            self.expected.copies = copies;
+            self.expected.modulo_moved = modulo_moved;
+            self.expected.new_primaries = self.expected.new_primaries.map(|_| primaries.totals());
+            self.primaries = primaries;
+        }
+    }
+
+    /// Reports the completed change. `topology` is the one after it.
+    pub fn report(&self, topology: &Topology, pairs: Vec<PairReport>, lost: &[Key], took: Time) -> RingChangeReport {
         let mut report = self.with_transfers(pairs, topology.epoch());
         report.took = took;
         report.lost_keys = lost.len() as u64;
@@ -158,14 +182,6 @@ impl MoveTracker {
 
         let expired = report.copied.min(self.expired.len() as u64);
         report.copied -= expired;
-
-        if self.has_grown(stored) {
-            // The figures stand side by side, so all of them must count the same keys.
-            report.copies = stored.copies.values().sum();
-            let moves = self.before.moves_to(&self.after, &stored.keys);
-            report.modulo_moved = moves.modulo_moved;
-            report.new_primaries = report.new_primaries.map(|_| moves.primaries.totals());
-        }
 
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         if !lost.is_empty() {
@@ -196,23 +212,9 @@ impl MoveTracker {
         }
         if report.copied < report.minimum && lost.is_empty() {
             let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
-            report.notes.push(format!("{copies} had arrived already, or had been deleted"));
+            report.notes.push(format!("{copies} had arrived already, had been deleted, or had been missing before"));
         }
         report
-    }
-
-    /// Returns true if clients have added keys during the change.
-    fn has_grown(&self, stored: &StoredKeys) -> bool {
-        stored.copies.values().sum::<u64>() > self.expected.copies
-    }
-
-    /// Counts the keys of the [report](MoveTracker::report) by their old and new primary.
-    pub fn primary_moves(&self, stored: &StoredKeys) -> PrimaryMoves {
-        if self.has_grown(stored) {
-            self.before.moves_to(&self.after, &stored.keys).primaries
-        } else {
-            self.primaries.clone()
-        }
     }
 
     /// Returns the old and the new primary of a key: first on the ring, then with `hash mod N` placement.
@@ -264,31 +266,54 @@ impl MemberSet {
     }
 
     /// Counts the moves of `keys` from these members to those `after`.
+    ///
+    /// Keys that lie between the same tokens of both rings move alike. So do keys with the same remainders under `hash mod
+    /// N`. Therefore the keys are only sorted into such groups, and one of each group is placed.
     fn moves_to(&self, after: &MemberSet, keys: &[Key]) -> KeyMoves {
         let mut moves = KeyMoves::default();
-        let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas| {
+        let count = |pairs: &mut BTreeMap<_, u64>, old: Replicas, new: Replicas, keys| {
             if let ([old, ..], [new, ..]) = (old.as_slice(), new.as_slice()) {
-                *pairs.entry((*old, *new)).or_default() += 1;
+                *pairs.entry((*old, *new)).or_default() += keys;
             }
         };
-        let gained = |old: Replicas, new: Replicas| new.as_slice().iter().filter(|node| !old.contains(**node)).count();
-        for key in keys {
+
+        // Both positions grow with the token, so their sum tells the pair.
+        let arc = |token| self.ring.position(token) + after.ring.position(token);
+        for (key, keys) in groups(keys, arc) {
             let (old, new) = (self.ring.owners(key.token()), after.ring.owners(key.token()));
             let copies = gained(old, new);
-            moves.moved_keys += u64::from(copies > 0 || old.len() != new.len());
-            moves.minimum += copies as u64;
-            count(&mut moves.primaries.on_ring, old, new);
-            // The report names all moved keys or none. One key more than the limit shows that there are too many.
-            if copies > 0 && moves.named_keys.len() <= NAMED_KEYS {
-                moves.named_keys.push(key.bytes().to_vec());
-            }
+            moves.moved_keys += if copies > 0 || old.len() != new.len() { keys } else { 0 };
+            moves.minimum += copies * keys;
+            count(&mut moves.primaries.on_ring, old, new, keys);
+        }
 
+        let period = (self.members.len().max(1) * after.members.len().max(1)) as u64;
+        for (key, keys) in groups(keys, |token| (token.0 % period) as usize) {
             let (old, new) = (self.by_modulo(key), after.by_modulo(key));
-            moves.modulo_moved += gained(old, new) as u64;
-            count(&mut moves.primaries.by_modulo, old, new);
+            moves.modulo_moved += gained(old, new) * keys;
+            count(&mut moves.primaries.by_modulo, old, new, keys);
         }
         moves
     }
+}
+
+/// Groups `keys` by the small number that `group_of` gives their tokens. Returns one key of each group, and its size.
+fn groups(keys: &[Key], group_of: impl Fn(Token) -> usize) -> impl Iterator<Item = (&Key, u64)> {
+    let mut groups = Vec::new();
+    for key in keys {
+        let group = group_of(key.token());
+        if group >= groups.len() {
+            groups.resize(group + 1, None);
+        }
+        let (_, size) = groups[group].get_or_insert((key, 0));
+        *size += 1;
+    }
+    groups.into_iter().flatten()
+}
+
+/// Returns the number of copies that a key needs when its owners change.
+fn gained(old: Replicas, new: Replicas) -> u64 {
+    new.without(&old).len() as u64
 }
 
 /// The effect of a change on some keys. The fields are as in [`RingChangeReport`].
@@ -296,7 +321,6 @@ impl MemberSet {
 struct KeyMoves {
     moved_keys: u64,
     minimum: u64,
-    named_keys: Vec<Vec<u8>>,
     modulo_moved: u64,
     primaries: PrimaryMoves,
 }

@@ -18,7 +18,7 @@ use super::Cluster;
 use super::world::World;
 use super::world::observation::{ChangeKind, Observation, Sink};
 use crate::api::movement::MoveTracker;
-use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport, StoredKeys};
+use crate::api::{ChangeUnderWay, Error, PairReport, RingChangeReport};
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::envelope::{Body, Envelope, RequestId};
@@ -255,7 +255,8 @@ impl Cluster {
         let ObservedChange { leader, kind, started, .. } = change;
         self.observers.observe(&self.world, Observation::ChangeEnded { leader, kind, outcome: &outcome, started });
 
-        match (change.kind, outcome, &change.tracker) {
+        let nodes = change.nodes();
+        match (change.kind, outcome, &mut change.tracker) {
             (ChangeKind::Task(task), outcome, _) => {
                 self.changes.tasks.insert(task, (self.changes.tasks_ended, outcome));
                 self.changes.tasks_ended += 1;
@@ -266,9 +267,9 @@ impl Cluster {
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
             }
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let lost = self.retire(&change.nodes(), is_forced);
-                let (mut report, stored) = move_report(&self.world, tracker, &moved, &lost, change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report, stored: &stored });
+                let lost = self.retire(&nodes, is_forced);
+                let mut report = move_report(&self.world, tracker, &moved, &lost, change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
                 for host in self.world.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
                     report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
@@ -279,8 +280,8 @@ impl Cluster {
                 return;
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                let (report, stored) = move_report(&self.world, tracker, &moved, &[], change.started);
-                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report, stored: &stored });
+                let report = move_report(&self.world, tracker, &moved, &[], change.started);
+                self.observers.observe(&self.world, Observation::Moved { tracker, report: &report });
                 self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
@@ -334,19 +335,22 @@ pub(super) fn track(world: &World, change: &Change) -> Option<MoveTracker> {
     MoveTracker::open(&world.topology, change, &world.stored_keys())
 }
 
-/// Returns the report of a complete join or removal, and the keys that the cluster has now.
+/// Returns the report of a complete join or removal.
 pub(super) fn move_report(
     world: &World,
-    tracker: &MoveTracker,
+    tracker: &mut MoveTracker,
     moved: &TransferStats,
     lost: &[Key],
     started: Time,
-) -> (RingChangeReport, StoredKeys) {
-    let stored = world.stored_keys();
+) -> RingChangeReport {
+    // Listing the keys takes long. The running totals include expired values, so they are never too low.
+    if tracker.has_grown(world.quick_stats().held.iter().map(|(_, count)| count.keys).sum()) {
+        tracker.recount(&world.stored_keys());
+    }
     let pairs = PairReport::all(moved, |node| world.label(node));
-    let mut report = tracker.report(&world.topology, pairs, lost, &stored, world.now.since(started));
+    let mut report = tracker.report(&world.topology, pairs, lost, world.now.since(started));
     report.notes.extend(world.dir.directory.take_notes());
-    (report, stored)
+    report
 }
 
 #[cfg(test)]

@@ -46,13 +46,11 @@ impl LiveClient {
         let (left, rest): (Vec<_>, _) =
             before.iter().cloned().partition(|member| labels.contains(&member.label.to_string()));
         let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
-        let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
-        let Some((tracker, stored)) = tracker.zip(stored) else {
+        let Some(tracker) = stored.and_then(|stored| MoveTracker::open(&topology(before), &change, &stored)) else {
             return Ok(AdminResult::HandedOver { nodes: labels, pairs, notes, took });
         };
 
-        let mut report =
-            RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
+        let mut report = RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], took) };
         report.notes.extend(notes);
         Ok(AdminResult::Removed(report))
     }

@@ -45,9 +45,19 @@ impl NaiveRing {
         NaiveRing { circle, copies: nodes.len().min(usize::from(copies).clamp(1, MAX_COPIES)) }
     }
 
+    /// Returns the number of tokens before `token`. Keys at the same position have the same owners.
+    pub fn position(&self, token: Token) -> usize {
+        self.circle.partition_point(|(at, _)| *at < token.0)
+    }
+
+    /// Returns the highest token with the same position as `token`.
+    pub fn arc_end(&self, token: Token) -> Token {
+        Token(self.circle.get(self.position(token)).map_or(u64::MAX, |(at, _)| *at))
+    }
+
     /// Returns the first distinct nodes at or after `token`. Takes O(tokens).
     pub fn owners(&self, token: Token) -> Replicas {
-        let start = self.circle.partition_point(|(at, _)| *at < token.0);
+        let start = self.position(token);
         let mut owners = Replicas::NONE;
         for (_, node) in self.circle[start..].iter().chain(&self.circle[..start]) {
             if owners.len() == self.copies {

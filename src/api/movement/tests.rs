@@ -55,6 +55,16 @@ fn join_flags_unneeded_transfers() {
 }
 
 #[test]
+fn unneeded_transfers_are_found_among_needed_ones() {
+    let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c", "d", "e"]));
+    let mut keys = keys(2_000);
+    keys.sort_unstable();
+    let mut tracker = track(&old, &new, 3, &keys);
+    tracker.on_request(id("e"), &absorb(&keys, Some(b"v")), Time(0));
+    assert_eq!(tracker.between_others.len() as u64, 2_000 - tracker.expected.minimum);
+}
+
+#[test]
 fn removal_flags_unneeded_transfers() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c"]));
     let keys = keys(500);
@@ -97,6 +107,24 @@ fn new_primaries_match_naive_count() {
     // As in every textbook: of 4 to 5 nodes four keys of five, where a ring moves one.
     let grown = track(&members(&five[..4]), &members(&five), 3, &keys).expected.new_primaries.unwrap();
     assert!((3_900..4_100).contains(&grown.by_modulo) && grown.on_ring < 1_500, "{grown:?}");
+}
+
+#[test]
+fn grouped_counts_match_count_by_key() {
+    let labels = ["a", "b", "c", "d", "e", "f"];
+    let keys = keys(2_000);
+    for (old, new, copies) in [(0, 1, 3), (1, 0, 3), (2, 3, 3), (3, 2, 3), (4, 5, 3), (6, 4, 2), (6, 3, 1)] {
+        let [old, new] = [old, new].map(|nodes| MemberSet::new(&members(&labels[..nodes]), copies));
+        let (mut moved_keys, mut minimum, mut modulo_moved) = (0, 0, 0);
+        for key in &keys {
+            let (before, after) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
+            moved_keys += u64::from(gained(before, after) + gained(after, before) > 0);
+            minimum += gained(before, after);
+            modulo_moved += gained(old.by_modulo(key), new.by_modulo(key));
+        }
+        let moves = old.moves_to(&new, &keys);
+        assert_eq!((moves.moved_keys, moves.minimum, moves.modulo_moved), (moved_keys, minimum, modulo_moved));
+    }
 }
 
 #[test]

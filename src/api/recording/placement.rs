@@ -6,8 +6,8 @@ use std::fmt::Debug;
 use serde::{Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::api::RingChangeReport;
 use crate::api::movement::{MoveTracker, PrimaryMoves};
-use crate::api::{RingChangeReport, StoredKeys};
 use crate::ring::Member;
 use crate::types::{Key, NodeId, Token};
 
@@ -117,15 +117,14 @@ pub struct Movement {
 }
 
 impl Movement {
-    /// Describes a completed change, after which the keys are `stored`. Returns `None` for a few keys.
-    pub fn of(tracker: &MoveTracker, report: &RingChangeReport, stored: &StoredKeys, replicas: u8) -> Option<Movement> {
-        let primaries = tracker.primary_moves(stored);
+    /// Describes a completed change, with a `sample` of the keys after it. Returns `None` for a few keys.
+    pub fn of(tracker: &MoveTracker, report: &RingChangeReport, sample: &KeySample, replicas: u8) -> Option<Movement> {
+        let primaries = tracker.primaries.clone();
         if primaries.on_ring.values().sum::<u64>() <= MAX_NAMED_KEYS as u64 {
             return None;
         }
         let [before, after] = tracker.rings();
         let everyone = if before.len() > after.len() { before } else { after };
-        let KeySample { keys, zeros } = KeySample::of(&stored.keys);
         Some(Movement {
             before: RingMember::all(before, everyone),
             after: RingMember::all(after, everyone),
@@ -134,8 +133,8 @@ impl Movement {
             is_comparable: report.new_primaries.is_some(),
             copies: (report.copied, report.copies),
             lost_keys: report.lost_keys,
-            dots: keys.iter().filter_map(|key| Some((key.token(), tracker.primaries_of(key)?))).collect(),
-            zeros,
+            dots: sample.keys.iter().filter_map(|key| Some((key.token(), tracker.primaries_of(key)?))).collect(),
+            zeros: sample.zeros,
         })
     }
 }

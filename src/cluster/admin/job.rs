@@ -250,7 +250,7 @@ fn add_first_node(cluster: &mut Cluster, member: Member) -> Result<RingChangeRep
     hurry_election(cluster);
     cluster.world.remove_former_members(&mut cluster.observers);
 
-    let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
-    let (report, _) = move_report(&cluster.world, &tracker, &TransferStats::default(), &[], cluster.world.now);
+    let mut tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
+    let report = move_report(&cluster.world, &mut tracker, &TransferStats::default(), &[], cluster.world.now);
     Ok(report)
 }

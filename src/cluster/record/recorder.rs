@@ -26,7 +26,7 @@ use crate::api::recording::{
     TimedEvent, Transcript, content_id,
 };
 use crate::api::stats::OpStatus;
-use crate::api::{Error, OpReport, RingChangeReport, StoredKeys, WriteSummary};
+use crate::api::{Error, OpReport, RingChangeReport, WriteSummary};
 use crate::cluster::check::ack_history::{AckHistory, write_summary};
 use crate::cluster::world::World;
 use crate::cluster::world::clients::PendingClient;
@@ -170,7 +170,7 @@ impl Recorder {
                 self.record_keys(world, node, "restart");
                 self.mark_node(world, node, "heal", "restarts");
             }
-            Observation::Moved { tracker, report, stored } => self.on_moved(world, tracker, report, stored),
+            Observation::Moved { tracker, report } => self.on_moved(world, tracker, report),
             Observation::ChangeEnded { kind: ChangeKind::Clear(_), .. } => {
                 self.sampler.reset_from(world);
                 self.is_state_stale = true;
@@ -210,10 +210,10 @@ impl Recorder {
         }
     }
 
-    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport, stored: &StoredKeys) {
+    fn on_moved(&mut self, world: &World, tracker: &MoveTracker, report: &RingChangeReport) {
         // A removal by force may have lost keys.
-        self.sampler.reset(&stored.keys);
-        if let Some(movement) = Movement::of(tracker, report, stored, world.topology.record().copies) {
+        self.sampler.reset_from(world);
+        if let Some(movement) = Movement::of(tracker, report, self.sampler.sample(), world.topology.record().copies) {
             self.marks.push(RecordedEvent::Moved { id: content_id(&movement), movement: Arc::new(movement) });
         }
     }

@@ -11,7 +11,7 @@ use super::clients::PendingClient;
 use super::event::SimEvent;
 use super::trap::Trap;
 use crate::api::movement::MoveTracker;
-use crate::api::{DiskCorruption, Error, OpReport, RingChangeReport, StoredKeys};
+use crate::api::{DiskCorruption, Error, OpReport, RingChangeReport};
 use crate::node::{ClientAnswer, ClientOp, CommitResult, NodeEvent};
 use crate::protocol::agent::LeaderTask;
 use crate::protocol::envelope::{Envelope, OperationId};
@@ -116,7 +116,7 @@ pub(crate) enum Observation<'a> {
     /// A change has completed or aborted.
     ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
     /// A join or a removal is complete, and has its report. `stored` has the keys after it.
-    Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport, stored: &'a StoredKeys },
+    Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
 }
 
 /// The reason why a message is lost.

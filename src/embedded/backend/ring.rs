@@ -27,7 +27,7 @@ impl StoreBackend {
             self.store.join(&label, weight, &mut |to, request| tracker.on_request(to, request, self.store.now()))?;
         let moved = moved.ok_or(Error::NodeExists { label })?;
 
-        let mut report = self.report(&topology, &tracker, &moved);
+        let mut report = self.report(&topology, &mut tracker, &moved);
         report.notes.extend(self.store.recovery_notes().into_iter().skip(earlier_notes));
         Ok(AdminResult::Added(report))
     }
@@ -38,7 +38,7 @@ impl StoreBackend {
         let mut tracker = self.tracker(&topology, &change);
         let label = labels.first().ok_or(Error::NoNodes)?;
         let moved = self.store.leave(label, &mut |to, request| tracker.on_request(to, request, self.store.now()))?;
-        Ok(AdminResult::Removed(self.report(&topology, &tracker, &moved)))
+        Ok(AdminResult::Removed(self.report(&topology, &mut tracker, &moved)))
     }
 
     pub(super) fn repair(&self) -> Result<AdminResult, Error> {
@@ -85,10 +85,11 @@ impl StoreBackend {
     }
 
     /// Reports on a finished change. Nodes that have left are named by the `old` topology.
-    fn report(&self, old: &Topology, tracker: &MoveTracker, moved: &TransferStats) -> RingChangeReport {
+    fn report(&self, old: &Topology, tracker: &mut MoveTracker, moved: &TransferStats) -> RingChangeReport {
         let label = |node| old.label(node).map_or_else(|| self.label(node), |label| label.to_string());
         let pairs = PairReport::all(moved, label);
-        tracker.report(&self.store.topology(), pairs, &[], &self.stored_keys(), self.clock.now())
+        tracker.recount(&self.stored_keys());
+        tracker.report(&self.store.topology(), pairs, &[], self.clock.now())
     }
 
     fn find(&self, topology: &Topology, label: &str) -> Result<NodeId, Error> {

@@ -31,6 +31,10 @@ pub(super) struct KeySampler {
 }
 
 impl KeySampler {
+    pub fn sample(&self) -> &KeySample {
+        &self.sample
+    }
+
     /// Takes the sample of all `keys`.
     pub fn reset(&mut self, keys: &[Key]) {
         let sample = KeySample::of(keys);
