@@ -96,7 +96,12 @@ impl<V> KeyMap<V> {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
-        self.chunks.iter().flatten().map(|(key, value)| (key, value))
+        // The processor prefetches only within a page of memory, and the next chunk lies in another.
+        let entries = self.chunks.iter().enumerate().flat_map(|(number, chunk)| {
+            let mut ahead = self.chunks.get(number + 1).map_or([].iter(), |next| next.iter());
+            chunk.iter().inspect(move |_| ahead.next().into_iter().for_each(prefetch_ends))
+        });
+        entries.map(|(key, value)| (key, value))
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Key, &mut V)> {
