@@ -509,6 +509,25 @@ of_both! {
 
 /// Also tests the hint of this error. See `tests/cli/error_hints.rs`.
 #[test]
+fn fast_server_limits_cache_by_bytes_unless_entries_are_given() {
+    let hits = |flags: &[&str]| -> u64 {
+        let server = Server::with(flags);
+        let mut redis = server.redis();
+        let keys = || (0..8_000).map(|number| format!("key{number}"));
+        // Each of the five nodes serves more than 1,000 of these keys.
+        for command in [&["SET", "KEY", "value"][..], &["GET", "KEY"], &["GET", "KEY"]] {
+            keys().for_each(|key| redis.send(&[&[command[0], &key], &command[2..]].concat()));
+            keys().for_each(|_| drop(redis.reply()));
+        }
+        let stats = redis.ask(&["KVSIM", "stats"]);
+        let nodes = stats.lines().filter(|line| line.contains(" up "));
+        nodes.map(|line| line.split_whitespace().nth_back(1).unwrap().replace(',', "").parse::<u64>().unwrap()).sum()
+    };
+    assert_eq!(hits(&["--fast"]), 8_000);
+    assert_eq!(hits(&["--fast", "--cache-entries", "1000"]), 0);
+}
+
+#[test]
 fn e143_members_need_realtime_server() {
     let members = Server::start("--realtime").page("members");
     assert_eq!(members["members"].as_array().unwrap().len(), 25, "each tells of each: {members}");
