@@ -261,7 +261,6 @@ pub struct Cluster {
     workload: workload::WorkloadState,
     history: history::SimHistory,
     transactions: crate::api::OpenTransactions,
-    interrupt_flag: Arc<AtomicBool>,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
     outputs: Vec<NodeOutput>,
@@ -272,19 +271,27 @@ impl Cluster {
     ///
     /// # Errors
     /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
-    pub fn open(mut config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+        Cluster::open_interruptible(config, backing, Arc::default())
+    }
+
+    /// Like [`Cluster::open`], with the flag of [`Cluster::set_interrupt`] from the start.
+    pub(crate) fn open_interruptible(
+        mut config: ClusterConfig,
+        backing: Backing,
+        interrupt: Arc<AtomicBool>,
+    ) -> Result<(Cluster, OpenReport), Error> {
         let (dir, labels) = world::disks::ClusterDir::open(&mut config, backing)?;
         let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
 
         let mut cluster = Cluster {
-            world: World::new(config, dir),
+            world: World::new(config, dir, interrupt),
             observers: Observers::default(),
             changes: Default::default(),
             answers: BTreeMap::new(),
             workload: Default::default(),
             history: Default::default(),
             transactions: Default::default(),
-            interrupt_flag: Arc::default(),
             interrupt: InterruptState::default(),
             outputs: Vec::new(),
         };
@@ -359,14 +366,15 @@ impl Cluster {
     }
 
     /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
-    /// cluster stays consistent.
+    /// cluster stays consistent. The commands that look at all keys, and a restart that still replays its log, end without
+    /// a result.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
-        self.interrupt_flag = flag;
+        self.world.interrupt = flag;
     }
 
     /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
     pub(crate) fn is_interrupted(&self) -> bool {
-        self.interrupt.poll(&self.interrupt_flag, self.world.now)
+        self.interrupt.poll(&self.world.interrupt, self.world.now)
     }
 
     /// Marks the start of a command. A replayed command stops at `planned`.
@@ -375,6 +383,15 @@ impl Cluster {
         if let Some(recorder) = &mut self.observers.recorder {
             recorder.between_commands(&self.world);
         }
+    }
+
+    /// Runs a command that returns at its first wait, and goes on in the background. Unlike an interrupt, this does not stop
+    /// the work before that wait, such as the replay of a log.
+    pub(crate) fn without_waiting<T>(&mut self, command: impl FnOnce(&mut Cluster) -> T) -> T {
+        let planned = self.interrupt.planned.replace(ReplayPoint::Poll(0));
+        let result = command(self);
+        self.interrupt.planned = planned;
+        result
     }
 
     /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.

@@ -232,6 +232,11 @@ impl Error {
         }
     }
 
+    /// Returns true if an interrupt has ended the request before it had any effect.
+    pub fn is_interrupt(&self) -> bool {
+        matches!(self, Error::Storage(StorageError::Interrupted))
+    }
+
     /// Describes the error for a user.
     #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
     pub fn diagnostic(&self) -> Diagnostic {
@@ -443,7 +448,11 @@ pub(crate) fn unchanged(is_write: bool) -> &'static str {
 #[cfg(feature = "cli")]
 pub(crate) fn reword_for_plan(error: Error) -> Error {
     let diagnostic = error.diagnostic();
-    if diagnostic.says_unchanged { Error::Relayed(diagnostic.unchanged_if(false)) } else { error }
+    if diagnostic.says_unchanged && !error.is_interrupt() {
+        Error::Relayed(diagnostic.unchanged_if(false))
+    } else {
+        error
+    }
 }
 
 /// Returns a phrase such as `got 1 of the 2 answers needed (node2: down)`.

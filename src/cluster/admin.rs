@@ -119,5 +119,6 @@ impl Cluster {
 
 fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let is_up = |node| !world.is_down(node);
-    RingPlan::of(&world.topology, change, &world.stored_keys(), &is_up, &|node, key| world.stored_value(node, key))
+    let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
+    RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }

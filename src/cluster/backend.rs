@@ -32,7 +32,7 @@ impl Backend for Cluster {
     }
 
     fn key_count(&mut self) -> Result<Scanned<u64>, Error> {
-        Ok(Scanned { found: self.world.count(), skipped: self.world.down_nodes() })
+        Ok(Scanned { found: self.world.scan_keys()?.keys.len() as u64, skipped: self.world.down_nodes() })
     }
 
     fn pass_time(&mut self) {
@@ -132,11 +132,12 @@ impl Inspection for Cluster {
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        Ok(self.stats())
+        Ok(self.stats_of(&self.world.scan_keys()?))
     }
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
-        Ok(self.status())
+        let nodes = self.node_reports()?;
+        Ok(self.status_of(nodes))
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {

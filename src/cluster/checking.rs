@@ -30,7 +30,7 @@ impl Cluster {
             if is_long {
                 progress(percent);
             }
-            !self.interrupt.poll(&self.interrupt_flag, self.world.now)
+            !self.interrupt.poll(&self.world.interrupt, self.world.now)
         })
     }
 

@@ -140,7 +140,9 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
 pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
-    let mut scan = cluster.world.dir.scan(labels, &cluster.world.config.store_options())?;
+    let mut options = cluster.world.config.store_options();
+    options.log.interrupt = Arc::clone(&cluster.world.interrupt);
+    let mut scan = cluster.world.dir.scan(labels, &options)?;
     find_logs(&cluster.world, &scan, report)?;
 
     // The note of the last close must go before any log grows. After a crash, that log would not match the note.

@@ -2,7 +2,9 @@
 
 use super::world::World;
 use super::{Cluster, ClusterConfig};
-use crate::api::{CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport};
+use crate::api::{
+    CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
+};
 use crate::types::{Key, NodeId, Time, Value, Version};
 
 impl Cluster {
@@ -42,6 +44,9 @@ impl Cluster {
     }
 
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    ///
+    /// # Errors
+    /// The node is unknown or down, or an [interrupt](Cluster::set_interrupt) has ended the listing.
     pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         self.world.keys(node)
     }
@@ -64,6 +69,10 @@ impl Cluster {
 
     /// Returns the figures of balance, caches and logs. O(keys).
     pub fn stats(&self) -> StatsReport {
+        self.stats_of(&self.world.stored_keys())
+    }
+
+    pub(super) fn stats_of(&self, stored: &StoredKeys) -> StatsReport {
         let world = &self.world;
         let members = world.topology.nodes();
         let nodes = world.nodes.iter().map(|(&id, host)| {
@@ -72,7 +81,7 @@ impl Cluster {
             let report = NodeReport::of(world.label(id), world.state(id), tokens, replica);
             (id, NodeReport { faults: world.faults_of(id), ..report })
         });
-        StatsReport::of(nodes, &world.stored_keys(), world.topology.ring(), world.clients.counts())
+        StatsReport::of(nodes, stored, world.topology.ring(), world.clients.counts())
     }
 
     /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
@@ -120,10 +129,11 @@ impl Cluster {
 
     /// Returns each member as `nodetool status` shows it, sorted by label.
     pub fn status(&self) -> Vec<StatusReport> {
+        self.status_of(self.nodes())
+    }
+
+    pub(super) fn status_of(&self, nodes: Vec<NodeReport>) -> Vec<StatusReport> {
         let ring = self.world.ring();
-        self.nodes()
-            .into_iter()
-            .map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring))
-            .collect()
+        nodes.into_iter().map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring)).collect()
     }
 }

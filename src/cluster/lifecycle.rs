@@ -48,19 +48,27 @@ impl Cluster {
         if self.world.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
+        let was_down = self.world.is_down(id);
         if self.world.log_error(id).is_some() {
             // A failed log stays stopped for the life of its process, so that process has to end first.
             self.kill(label)?;
-        } else if !self.world.is_down(id) {
+        } else if !was_down {
             return Err(Error::NodeUp { label: label.to_owned() });
         }
 
         let started = self.world.replace_log_if_missing(label).and_then(|missing| {
-            let config = self.world.node_config(id, label);
+            let mut config = self.world.node_config(id, label);
+            // An interrupted restart must have changed nothing, so one that has killed a process goes on.
+            if was_down {
+                config.store.log.interrupt = Arc::clone(&self.world.interrupt);
+            }
             Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
         });
-        let (missing, log) = started
-            .inspect_err(|error| self.observers.observe(&self.world, Observation::RestartFailed { node: id, error }))?;
+        let (missing, log) = started.inspect_err(|error| {
+            if !error.is_interrupt() {
+                self.observers.observe(&self.world, Observation::RestartFailed { node: id, error });
+            }
+        })?;
 
         let has_noticed_damage = log.set_aside.is_some() || log.lacks_end || missing.is_some();
         let is_unaware = self.world.note_restart(id, has_noticed_damage);

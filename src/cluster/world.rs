@@ -20,6 +20,7 @@ pub(super) mod trap;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use self::clients::PendingClients;
 use self::disks::ClusterDir;
@@ -82,11 +83,13 @@ pub(crate) struct World {
     pub(crate) clock_logged: Time,
     /// The newest time and term in the logs, if the cluster was opened from them. They tell its sessions apart.
     pub(crate) reopened_after: Option<(Time, u64)>,
+    /// The flag that Ctrl-C sets.
+    pub(crate) interrupt: Arc<AtomicBool>,
 }
 
 impl World {
     /// Returns a world without hosts, at time 0.
-    pub(crate) fn new(config: ClusterConfig, dir: ClusterDir) -> World {
+    pub(crate) fn new(config: ClusterConfig, dir: ClusterDir, interrupt: Arc<AtomicBool>) -> World {
         let streams = RngStreams::new(config.seed);
         World {
             now: Time(0),
@@ -109,9 +112,15 @@ impl World {
             delays: None,
             clock_logged: Time(0),
             reopened_after: None,
+            interrupt,
             dir,
             config,
         }
+    }
+
+    /// Fails after an interrupt. It is for work that changes nothing, because a replay would not stop at the same point.
+    pub(crate) fn check_interrupt(&self) -> Result<(), Error> {
+        if self.interrupt.load(Ordering::Relaxed) { Err(StorageError::Interrupted.into()) } else { Ok(()) }
     }
 
     /// Returns the current latency of messages.

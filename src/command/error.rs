@@ -213,6 +213,11 @@ impl CommandError {
         CommandError::File { path: path.to_owned(), problem: problem.to_owned(), changed: changed.to_owned(), remedy }
     }
 
+    /// Returns the error for a command that was interrupted before it had any effect.
+    pub(crate) fn stopped_unchanged(command: &'static str) -> CommandError {
+        CommandError::Stopped { command, holds: ": nothing was changed".to_owned() }
+    }
+
     /// Returns the code that users search for. An interruption and a broken output have none.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

@@ -28,6 +28,13 @@ pub fn execute(
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
+    dispatch(backend, command, progress).map_err(|error| match error {
+        CommandError::Cluster(error) if error.is_interrupt() => CommandError::stopped_unchanged("the command"),
+        other => other,
+    })
+}
+
+fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
     if let Some(name) = transaction::owner_of(backend, &command) {
         return transaction::access(backend, name, command);
     }

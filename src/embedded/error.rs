@@ -268,6 +268,7 @@ fn storage_text(error: &StorageError) -> Option<String> {
         }
         StorageError::Newer { .. }
         | StorageError::Unreadable { .. }
+        | StorageError::Interrupted
         | StorageError::SegmentReplaced { .. }
         | StorageError::RecordTooLarge { .. } => {
             return None;

@@ -43,7 +43,12 @@ impl StoreSettings {
     /// Returns the options of each server's storage.
     pub fn store(&self) -> StoreOptions {
         StoreOptions {
-            log: LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix },
+            log: LogOptions {
+                sync: self.sync,
+                segment_bytes: self.segment_bytes,
+                recover_prefix: self.recover_prefix,
+                ..LogOptions::default()
+            },
             cache: self.cache,
             shards: SHARDS,
         }

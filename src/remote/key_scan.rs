@@ -11,6 +11,7 @@ use super::keys::{parse_version, percent_encoded};
 use super::{LiveClient, unanswered};
 use crate::api::Error;
 use crate::node::MergedScan;
+use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::types::Key;
 
@@ -88,7 +89,10 @@ impl LiveClient {
             }
         }
 
-        if self.http.is_interrupted() || failures.len() == nodes.len() {
+        if self.http.is_interrupted() {
+            return Err(StorageError::Interrupted.into());
+        }
+        if failures.len() == nodes.len() {
             let each: Vec<String> = failures.iter().map(|(node, failure)| failure.describe(node)).collect();
             return Err(unanswered(each.join("; "), "start it again (kvsim node PORT)"));
         }

@@ -3,8 +3,8 @@
 //! The signal sets a flag. The [`Cluster`](crate::cluster::Cluster) checks it between events, and the client of live
 //! nodes while it waits. At the prompt itself no signal comes: the line editor reads Ctrl-C as a key.
 //!
-//! `check` stops after the log that it is reading. Other work without events (a long listing) is not stopped. The third
-//! Ctrl-C in one command ends the program at once, which the logs survive like any other kill.
+//! Work without events checks it too: a listing between shards, a replay between records, and `check` between logs. The
+//! third Ctrl-C in one command ends the program at once, which the logs survive like any other kill.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -7,6 +7,7 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::interrupt::CtrlC;
 use super::spinner::Spinner;
 use crate::command::numbers::{bytes, clock, grouped};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
@@ -32,6 +33,8 @@ pub struct Printer {
     note_style: TextStyle,
     progress: Option<ProgressBar>,
     spinner: Option<Spinner>,
+    /// The flag that cuts a long answer short on a terminal.
+    pub(super) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
 }
@@ -58,6 +61,7 @@ impl Printer {
             note_style: style,
             progress: None,
             spinner: None,
+            interrupt: CtrlC::default(),
             tips: BTreeSet::new(),
         }
     }
@@ -79,8 +83,7 @@ impl Printer {
             OutputFormat::Text => text::render(response, self.style()),
             OutputFormat::Json => json::render(command, response),
         };
-        self.answers.write_all(&bytes)?;
-        self.answers.flush()?;
+        self.write_answer(&bytes)?;
 
         if self.format == OutputFormat::Json {
             for note in response.notes() {
@@ -88,6 +91,24 @@ impl Printer {
             }
         }
         Ok(())
+    }
+
+    /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.
+    fn write_answer(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        const PART_BYTES: usize = 64 << 10;
+        while self.answer_style.terminal
+            && let Some(line_end) = bytes.iter().skip(PART_BYTES).position(|byte| *byte == b'\n')
+        {
+            let (part, rest) = bytes.split_at(PART_BYTES + line_end + 1);
+            self.answers.write_all(part)?;
+            bytes = rest;
+            if self.interrupt.is_set() && !rest.is_empty() {
+                self.note("the rest of the answer is not shown");
+                bytes = &[];
+            }
+        }
+        self.answers.write_all(bytes)?;
+        self.answers.flush()
     }
 
     /// Prints the name of the part of the output that follows, among the answers.
@@ -239,5 +260,26 @@ fn fitted(style: TextStyle) -> TextStyle {
     match size {
         Some((_, columns)) => TextStyle { width: columns.into(), ..style },
         None => style,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupt_cuts_long_answer_on_terminal_only() {
+        let keys = Response::Keys { keys: vec![b"apple".to_vec(); 50_000], notes: Vec::new() };
+        let print = |terminal, is_interrupted| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let mut printer = Printer::to(OutputFormat::Text, Box::new(file.reopen().unwrap()), Box::new(io::sink()));
+            printer.answer_style.terminal = terminal;
+            printer.interrupt.set(is_interrupted);
+            printer.answer("keys", &keys).unwrap();
+            std::fs::read_to_string(file.path()).unwrap()
+        };
+        let (whole, cut) = (print(true, false), print(true, true));
+        assert!(whole.starts_with(&cut) && cut.ends_with("apple\n") && cut.len() < whole.len() / 2);
+        assert_eq!(print(false, true), print(false, false));
     }
 }

@@ -179,6 +179,7 @@ impl Session {
             Subject::Live(client) => client.set_interrupt(interrupt.flag()),
             Subject::Engine(cluster) => cluster.set_interrupt(interrupt.flag()),
         }
+        self.output.interrupt = interrupt.clone();
         self.interrupt = interrupt;
     }
 

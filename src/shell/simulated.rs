@@ -113,7 +113,11 @@ impl SimSession {
         }
 
         // A command that failed stays in the script, unless it was refused without any effect.
-        let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
+        let was_refused = match answer {
+            Err(CommandError::Usage(_) | CommandError::File { .. }) => true,
+            Err(CommandError::Stopped { .. }) => self.cluster.stopped().0.is_none(),
+            _ => false,
+        };
         if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
             self.script.push(text);
             if self.cluster.stopped().0.is_some() {

@@ -278,6 +278,10 @@ impl UndoLog {
         Ok(undone.filter(|entry| !matches!(entry.command, Command::Check { .. })).map(|entry| entry.text).collect())
     }
 
+    fn check_interrupt(&self) -> Result<(), CommandError> {
+        if self.interrupt.is_set() { Err(CommandError::stopped_unchanged("going back")) } else { Ok(()) }
+    }
+
     /// Refuses to go on after a rewrite that was neither committed nor rolled back.
     fn check_sound(&self) -> Result<(), CommandError> {
         match &self.failure {
@@ -310,9 +314,11 @@ impl UndoLog {
             cannot_undo(&why, "next time, set TMPDIR to a directory with enough space")
         })?;
 
-        let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
-        restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
-        Ok(Backing::Directory { locked: locked.clone(), replicas: None, vnodes: None, new_uid: self.new_uid })
+        let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk, &self.interrupt));
+        let backing =
+            Backing::Directory { locked: locked.clone(), replicas: None, vnodes: None, new_uid: self.new_uid };
+        self.check_interrupt()?;
+        restored.map(|()| backing).map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))
     }
 
     /// Opens a cluster, and executes the first `count` entries on it.
@@ -323,11 +329,13 @@ impl UndoLog {
         until: Option<Time>,
         progress: ProgressFn<'_>,
     ) -> Result<Cluster, CommandError> {
-        let (mut cluster, _) = Cluster::open(self.config.clone(), backing)?;
+        let opened = Cluster::open_interruptible(self.config.clone(), backing, self.interrupt.flag());
+        // An interrupt may also end a wait of the opening, with the error of that wait.
+        self.check_interrupt()?;
+        let (mut cluster, _) = opened?;
         if failed_disks(&cluster) > 0 {
             return Err(cannot_undo("the disk is full", NEEDS_ROOM));
         }
-        cluster.set_interrupt(self.interrupt.flag());
         cluster.start_recording();
 
         for (nth, entry) in (1..=count).zip(&self.entries) {
@@ -343,9 +351,7 @@ impl UndoLog {
             cluster.begin_command(None);
             // The clients were reported when they first ended.
             drop(cluster.take_clients());
-            if self.interrupt.is_set() {
-                return Err(CommandError::Stopped { command: "going back", holds: ": nothing was changed".to_owned() });
-            }
+            self.check_interrupt()?;
 
             let is_exact = match cut {
                 None => cluster.event_hash() == entry.hash,
@@ -392,13 +398,16 @@ impl Snapshot {
     }
 
     /// Writes the files to `disk`, which must have none of them. They are not synced: [`rewrite::commit`] does that.
-    fn restore(&mut self, disk: &dyn Disk) -> io::Result<()> {
+    fn restore(&mut self, disk: &dyn Disk, interrupt: &CtrlC) -> io::Result<()> {
         self.bytes.rewind()?;
         let mut buffer = vec![0; CHUNK_BYTES];
         for (name, size) in &self.files {
             rewrite::create_parent(disk, name)?;
             let file = disk.create(name)?;
             for (_, length) in chunks(*size) {
+                if interrupt.is_set() {
+                    return Err(io::ErrorKind::Interrupted.into());
+                }
                 self.bytes.read_exact(&mut buffer[..length])?;
                 file.append(&buffer[..length])?;
             }

@@ -53,6 +53,8 @@ pub enum StorageError {
     /// The operating system failed to open or read a file, which may be intact. Nothing was changed, and a retry may
     /// succeed.
     Unreadable { path: String, why: String },
+    /// The user has interrupted a long read, such as the replay of a log. Nothing was changed.
+    Interrupted,
     /// A record exceeds the limit of the format. Values are checked much earlier; this is the log's own guard.
     RecordTooLarge { len: usize, max: usize },
     /// A flag differs from the setting that the directory was created with. Nothing was changed.
@@ -78,7 +80,7 @@ impl StorageError {
             Self::DiskFull { .. } | Self::NoRoom { .. } => ErrorCode::DiskFull,
             Self::FlushFailed { .. } => ErrorCode::WriteFailed,
             Self::Permission { .. } | Self::NotMade { .. } => ErrorCode::AccessDenied,
-            Self::Unreadable { .. } => ErrorCode::ReadFailed,
+            Self::Unreadable { .. } | Self::Interrupted => ErrorCode::ReadFailed,
             Self::RecordTooLarge { .. } => ErrorCode::TooLarge,
             Self::Contradiction { .. } => ErrorCode::SettingConflict,
         }
@@ -233,6 +235,7 @@ impl StorageError {
             Self::Unreadable { path, why } => {
                 error(format!("cannot read {path} ({why})")).unchanged().hint("fix the cause, then try again")
             }
+            Self::Interrupted => error("reading was interrupted".to_owned()).unchanged().hint("try again"),
             Self::RecordTooLarge { len, max } => {
                 error(format!("the record is too large ({len} bytes, the limit is {max})")).hint("write less at once")
             }

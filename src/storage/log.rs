@@ -27,7 +27,7 @@ use super::disk::{Disk, DiskFile};
 use super::record::{self, Record, RecordError};
 use super::{StorageError, lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
-use crate::types::sync::{Arc, Mutex, OnceLock};
+use crate::types::sync::{Arc, InterruptFlag, Mutex, OnceLock};
 use crate::types::{Time, named_enum};
 pub use merge::MergeWriter;
 pub use rescan::{LogFollower, NewRecords};
@@ -58,11 +58,18 @@ pub struct LogOptions {
     pub segment_bytes: u32,
     /// `--recover prefix`: keep the good prefix of a damaged log instead of refusing to open it.
     pub recover_prefix: bool,
+    /// Once this is set, a long replay ends with [`StorageError::Interrupted`].
+    pub interrupt: InterruptFlag,
 }
 
 impl Default for LogOptions {
     fn default() -> LogOptions {
-        LogOptions { sync: SyncPolicy::default(), segment_bytes: 64 << 20, recover_prefix: false }
+        LogOptions {
+            sync: SyncPolicy::default(),
+            segment_bytes: 64 << 20,
+            recover_prefix: false,
+            interrupt: Default::default(),
+        }
     }
 }
 
@@ -201,7 +208,7 @@ impl Log {
         options: LogOptions,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<(Log, LogRecovery), StorageError> {
-        let (closed, end, report) = recovery::recover(&*disk, &identity, options.recover_prefix, replay)?;
+        let (closed, end, report) = recovery::recover(&*disk, &identity, &options, replay)?;
         let segment = end.segment.clone();
         let last_sequence = end.last_sequence;
         let all = closed.into_iter().chain([segment.clone()]).map(|segment| (segment.ordinal, segment)).collect();

@@ -15,6 +15,9 @@ pub(crate) use std::sync::{Arc, OnceLock, PoisonError, TryLockError, Weak};
 
 pub(crate) use arc_swap::Guard;
 
+/// The flag that Ctrl-C sets. It guards no data, so it need not be a point at which shuttle switches threads.
+pub(crate) type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
+
 #[cfg(not(shuttle))]
 pub(crate) use {
     arc_swap::ArcSwap,

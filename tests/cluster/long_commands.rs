@@ -70,3 +70,48 @@ fn short_commands_report_nothing() {
         assert_eq!(run(&mut cluster, command(line), || {}).1, [0; 0], "{line}");
     }
 }
+
+#[test]
+fn commands_that_list_all_keys_stop() {
+    let mut cluster = filled(10, 1);
+    let interrupt = Arc::new(AtomicBool::new(false));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    for line in ["keys", "keys node1", "count", "show", "stats", "nodes", "status", "plan addnode node4"] {
+        interrupt.store(true, Ordering::Relaxed);
+        let error = run(&mut cluster, command(line), || {}).0.unwrap_err();
+        assert!(matches!(error, CommandError::Stopped { .. }), "{line}: {error}");
+        interrupt.store(false, Ordering::Relaxed);
+        assert!(run(&mut cluster, command(line), || {}).0.is_ok(), "{line}");
+    }
+}
+
+/// Without an event, the command needs no place among those that `back` replays.
+#[test]
+fn stopped_restart_changes_nothing() {
+    let mut cluster = cluster_of(1, ClusterConfig::default());
+    cluster.watch(false);
+    execute(&mut cluster, command("fill 10100"), &mut |_| Ok(())).unwrap();
+    cluster.kill("node1").unwrap();
+    let hash = cluster.event_hash();
+
+    let interrupt = Arc::new(AtomicBool::new(true));
+    cluster.set_interrupt(Arc::clone(&interrupt));
+    let error = run(&mut cluster, command("restart node1"), || {}).0.unwrap_err();
+    assert!(error.to_string().contains("the command stopped: nothing was changed"), "{error}");
+    assert_eq!((cluster.nodes()[0].state, cluster.event_hash()), ("down", hash));
+
+    interrupt.store(false, Ordering::Relaxed);
+    cluster.restart("node1").unwrap();
+    assert_eq!(cluster.count(), 10_100);
+}
+
+#[test]
+fn load_waits_for_the_last_replica() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("pairs.tsv");
+    std::fs::write(&path, "apple\tred\ncherry\tred\n").unwrap();
+    let mut cluster = filled(0, 0);
+    execute(&mut cluster, command("slow node3 50x"), &mut |_| Ok(())).unwrap();
+    execute(&mut cluster, command(&format!("load '{}' --via node1", path.display())), &mut |_| Ok(())).unwrap();
+    assert_eq!(cluster.stats().copies, 6);
+}

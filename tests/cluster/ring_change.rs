@@ -65,7 +65,7 @@ impl World {
     }
 
     fn open(&mut self, node: NodeId, topology: Arc<Topology>) {
-        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, recover_prefix: false };
+        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: 1 << 20, ..LogOptions::default() };
         let options = StoreOptions { log, cache: CacheLimit::Entries(100), shards: 16 };
         let label = format!("n{}", node.0);
         self.disk.create_dir(&label).unwrap();

@@ -201,7 +201,7 @@ fn identity() -> LogIdentity {
 
 /// Segments of a few records.
 fn options(recover_prefix: bool) -> LogOptions {
-    LogOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix }
+    LogOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix, ..LogOptions::default() }
 }
 
 fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(LogRecovery, Vec<Record>), StorageError> {

@@ -365,7 +365,11 @@ fn identity() -> LogIdentity {
 }
 
 fn options(sync: SyncPolicy, segment_bytes: u32, recover_prefix: bool) -> StoreOptions {
-    StoreOptions { log: LogOptions { sync, segment_bytes, recover_prefix }, cache: CacheLimit::Entries(4), shards: 4 }
+    StoreOptions {
+        log: LogOptions { sync, segment_bytes, recover_prefix, ..LogOptions::default() },
+        cache: CacheLimit::Entries(4),
+        shards: 4,
+    }
 }
 
 fn key(number: u64) -> Key {

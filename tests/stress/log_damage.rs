@@ -251,5 +251,5 @@ fn identity() -> LogIdentity {
 }
 
 fn options(segment_bytes: u32) -> LogOptions {
-    LogOptions { sync: SyncPolicy::Never, segment_bytes, recover_prefix: false }
+    LogOptions { sync: SyncPolicy::Never, segment_bytes, ..LogOptions::default() }
 }

@@ -19,6 +19,7 @@ impl Checkers {
     /// Most values are on several replicas, and a version names one value. So only the first replica's log is read for it.
     pub fn recover_ack_history(&mut self, world: &World) -> Result<(), Error> {
         for (id, process) in world.processes() {
+            world.check_interrupt()?;
             let other_replicas = |key: &Key| {
                 let replicas = world.topology.replicas(key.token());
                 replicas.as_slice().iter().copied().filter(move |other| *other != id && replicas.contains(id))

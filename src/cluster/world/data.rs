@@ -34,14 +34,26 @@ impl World {
     /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
     pub(crate) fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         let node = node.map(|label| self.find_running(label)).transpose()?;
-        let keys = match node {
+        let mut keys = match node {
             Some(id) => self.live_keys(id),
-            None => self.stored_keys().keys,
+            None => self.scan_keys()?.keys,
         };
+        self.sort_by_bytes(&mut keys)?;
+        Ok(keys.iter().map(|key| key.bytes().to_vec()).collect())
+    }
 
-        let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
-        keys.sort_unstable();
-        Ok(keys)
+    /// Sorts in parts, so that an interrupt need not wait for millions of keys.
+    fn sort_by_bytes(&self, keys: &mut [Key]) -> Result<(), Error> {
+        const KEYS_AT_ONCE: usize = 100_000;
+        let by_bytes = |one: &Key, other: &Key| one.bytes().cmp(other.bytes());
+        self.check_interrupt()?;
+        if keys.len() <= KEYS_AT_ONCE {
+            keys.sort_unstable_by(by_bytes);
+            return Ok(());
+        }
+        let (lower, _, higher) = keys.select_nth_unstable_by(keys.len() / 2, by_bytes);
+        self.sort_by_bytes(lower)?;
+        self.sort_by_bytes(higher)
     }
 
     /// Returns the number of distinct keys with a visible value on the nodes that are up.
@@ -97,30 +109,51 @@ impl World {
         self.stored_keys_where(|_| true)
     }
 
+    /// Like [`World::stored_keys`], but an interrupt ends it.
+    pub(crate) fn scan_keys(&self) -> Result<StoredKeys, Error> {
+        let mut stored = self.no_keys();
+        for shard in self.shard_ranges() {
+            self.check_interrupt()?;
+            self.add_keys(&mut stored, shard, |_| true);
+        }
+        Ok(stored)
+    }
+
     /// Like [`World::stored_keys`], for the keys that `select` accepts.
     pub(crate) fn stored_keys_where(&self, select: impl Fn(&Key) -> bool) -> StoredKeys {
-        let mut stored = StoredKeys { keys: Vec::new(), copies: self.nodes.keys().map(|id| (*id, 0)).collect() };
-        let stores = Vec::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
-        // All stores have the same shards. The listings of one shard fit into the processor's cache.
-        for range in stores.iter().take(1).flat_map(|(_, store)| store.shard_ranges()) {
-            let mut newest = KeyMap::default();
-            for (id, store) in &stores {
-                let copies = stored.copies.entry(*id).or_default();
-                store.list_unsorted(range, self.now, &select, |mut listed| {
-                    hide_cleared(&mut listed, &self.topology);
-                    *copies += u64::from(listed.visible);
-                    let state = (listed.version, listed.visible, listed.has_intent);
-                    let known = newest.get_or_insert_with(&listed.key, || state);
-                    *known = state.max(*known);
-                });
-            }
-
-            // Tombstones are dropped only now, so that one hides the older values on other nodes.
-            let live =
-                newest.iter().filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
-            stored.keys.extend(live.map(|(key, _)| key.clone()));
+        let mut stored = self.no_keys();
+        for shard in self.shard_ranges() {
+            self.add_keys(&mut stored, shard, &select);
         }
         stored
+    }
+
+    fn no_keys(&self) -> StoredKeys {
+        StoredKeys { keys: Vec::new(), copies: self.nodes.keys().map(|id| (*id, 0)).collect() }
+    }
+
+    /// Returns the tokens of each shard. All stores have the same shards, and the keys of one fit into the processor's cache.
+    fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
+        self.processes().take(1).flat_map(|(_, process)| process.replica().store().shard_ranges())
+    }
+
+    /// Adds the keys in `range` that `select` accepts to `stored`.
+    fn add_keys(&self, stored: &mut StoredKeys, range: TokenRange, select: impl Fn(&Key) -> bool) {
+        let mut newest = KeyMap::default();
+        for (id, process) in self.processes() {
+            let copies = stored.copies.entry(id).or_default();
+            process.replica().store().list_unsorted(range, self.now, &select, |mut listed| {
+                hide_cleared(&mut listed, &self.topology);
+                *copies += u64::from(listed.visible);
+                let state = (listed.version, listed.visible, listed.has_intent);
+                let known = newest.get_or_insert_with(&listed.key, || state);
+                *known = state.max(*known);
+            });
+        }
+
+        // Tombstones are dropped only now, so that one hides the older values on other nodes.
+        let live = newest.iter().filter(|(key, (_, visible, has_intent))| self.has_value(key, *visible, *has_intent));
+        stored.keys.extend(live.map(|(key, _)| key.clone()));
     }
 
     /// Returns true if the key has a value, given its newest listing. The intent of a committed transaction counts.

@@ -31,8 +31,12 @@ impl ClusterConfig {
     }
 
     pub(crate) fn store_options(&self) -> StoreOptions {
-        let log =
-            LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
+        let log = LogOptions {
+            sync: self.sync,
+            segment_bytes: self.segment_bytes,
+            recover_prefix: self.recover_prefix,
+            ..LogOptions::default()
+        };
         StoreOptions { log, cache: CacheLimit::Entries(self.cache_entries), shards: self.table_shards }
     }
 }

@@ -173,7 +173,29 @@ fn copies(cluster: &Cluster) -> BTreeSet<(Vec<u8>, String)> {
         let replicas = cluster.locate(&key).map(|placement| placement.replicas).unwrap_or_default();
         replicas.into_iter().map(move |node| (key.clone(), node))
     };
-    cluster.keys(None).unwrap_or_default().into_iter().flat_map(with_replicas).collect()
+    // An interrupt would end `Cluster::keys`, and a goal must not be judged without the keys.
+    let keys = cluster.world().stored_keys().keys;
+    keys.iter().map(|key| key.bytes().to_vec()).flat_map(with_replicas).collect()
 }
 
 const FORM: &str = "a goal is a measure, a comparison and a value, such as: stale_reads >= 1";
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::cluster::{Backing, ClusterConfig};
+
+    #[test]
+    fn interrupt_does_not_change_a_measure() {
+        let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.put(b"apple", b"red", &Default::default()).unwrap();
+        let baseline = Baseline::of(&cluster);
+        cluster.add_node("node2", 1.0).unwrap();
+
+        cluster.set_interrupt(Arc::new(true.into()));
+        assert!(ExerciseGoal::parse("moved < 20%").unwrap().unmet(&cluster, &baseline).is_some());
+    }
+}

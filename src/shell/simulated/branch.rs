@@ -82,7 +82,7 @@ impl SimSession {
             new.record_command(&text);
             let answer = new.undo.execute(&mut new.cluster, &text, command, &mut |_| Ok(()));
             if self.undo.interrupt.is_set() {
-                return Err(CommandError::Stopped { command: "the replay", holds: ": nothing was changed".to_owned() });
+                return Err(CommandError::stopped_unchanged("the replay"));
             }
             new.script.push(&text);
             new.record_answer(answer.as_ref());

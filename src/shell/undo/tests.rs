@@ -280,3 +280,25 @@ fn stopped_check_is_logged() {
     world.run_all(&["put apple green"]);
     assert_eq!(world.back(1), ["put apple green"]);
 }
+
+#[test]
+fn stopped_rewind_keeps_the_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut world = World::in_directory(Some(directory.path()));
+    world.run("put apple 1").unwrap();
+    let World { cluster, undo, .. } = world;
+    cluster.close().unwrap();
+    drop(undo);
+
+    let mut world = World::in_directory(Some(directory.path()));
+    world.run("put cherry 1").unwrap();
+    world.undo.interrupt.set(true);
+    let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).unwrap_err();
+    assert!(matches!(error, CommandError::Stopped { command: "going back", .. }), "{error}");
+    world.run("put grape 1").unwrap();
+    let World { cluster, undo, .. } = world;
+    cluster.close().unwrap();
+    drop(undo);
+
+    assert_eq!(World::in_directory(Some(directory.path())).cluster.count(), 3);
+}

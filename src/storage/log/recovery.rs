@@ -25,7 +25,7 @@ use std::io;
 use super::files::{LogFiles, LossMarker, mark_newest};
 use super::segments::Segment;
 use super::writer::WrittenEnd;
-use super::{Location, Log, LogIdentity, LogRecovery, ordinal};
+use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{Record, SegmentHeader};
@@ -36,13 +36,13 @@ use scan::LogScan;
 pub(super) fn recover(
     disk: &dyn Disk,
     identity: &LogIdentity,
-    keep_prefix: bool,
+    options: &LogOptions,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(Vec<Segment>, WrittenEnd, LogRecovery), StorageError> {
     let directory = &identity.directory;
     let files = prepare_directory(disk, directory)?;
     let LogScan { mut segments, superseded, epoch, mut report, damage } =
-        LogScan::run(disk, identity, &files.segments, replay)?;
+        LogScan::run(disk, identity, &files.segments, &options.interrupt, replay)?;
 
     // With a loss marker, an interrupted `--recover prefix` has set the newest segments aside.
     report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
@@ -54,7 +54,7 @@ pub(super) fn recover(
         None => None,
     };
     let loss = match error {
-        Some(error) if !keep_prefix => return Err(error),
+        Some(error) if !options.recover_prefix => return Err(error),
         Some(_) => Some(LossMarker::Promises),
         None => files.loss,
     };

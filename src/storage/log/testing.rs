@@ -22,7 +22,7 @@ pub(in crate::storage) fn identity() -> LogIdentity {
 }
 
 pub(in crate::storage) fn options(sync: SyncPolicy, segment_bytes: u32) -> LogOptions {
-    LogOptions { sync, segment_bytes, recover_prefix: false }
+    LogOptions { sync, segment_bytes, ..LogOptions::default() }
 }
 
 pub(in crate::storage) fn recover_prefix() -> LogOptions {

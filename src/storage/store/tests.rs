@@ -36,7 +36,7 @@ fn tombstone(time: u64) -> Entry {
 }
 
 fn options(segment_bytes: u32) -> StoreOptions {
-    let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes, recover_prefix: false };
+    let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes, ..LogOptions::default() };
     StoreOptions { log, cache: CacheLimit::Entries(5), shards: 4 }
 }
 

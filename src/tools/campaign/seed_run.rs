@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
@@ -134,8 +133,6 @@ struct SeedRun<'a> {
     jobs: Vec<(NemesisOp, AdminJob)>,
     /// The outcome so far.
     outcome: SeedOutcome,
-    /// While this is set, a command does not wait for a leader or for a ring change.
-    interrupt: Arc<AtomicBool>,
 }
 
 /// A violation that ends a run early.
@@ -166,9 +163,7 @@ impl<'a> SeedRun<'a> {
     fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
         let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
-        let interrupt = Arc::new(AtomicBool::new(false));
         cluster.watch(true);
-        cluster.set_interrupt(Arc::clone(&interrupt));
         Ok(SeedRun {
             plan,
             cluster,
@@ -176,7 +171,6 @@ impl<'a> SeedRun<'a> {
             clients: PlanClients::default(),
             jobs: Vec::new(),
             outcome: SeedOutcome::default(),
-            interrupt,
         })
     }
 
@@ -216,7 +210,7 @@ impl<'a> SeedRun<'a> {
             Ok(()) => true,
             // It was refused, because another change runs.
             Err(Error::ChangeInProgress { .. }) => false,
-            // A command that was only interrupted goes on by itself.
+            // A command that was not waited for goes on by itself.
             Err(error) => error.code() == ErrorCode::ChangeInProgress,
         };
         let mends = matches!(
@@ -238,10 +232,7 @@ impl<'a> SeedRun<'a> {
         }
 
         // A command that waited for its end would keep the next requests and faults from overlapping with it.
-        self.interrupt.store(true, Ordering::Relaxed);
-        let result = op.apply(&mut self.cluster);
-        self.interrupt.store(false, Ordering::Relaxed);
-        result
+        self.cluster.without_waiting(|cluster| op.apply(cluster))
     }
 
     /// Takes the answers that have arrived, and ends the run at the first violation seen.

@@ -2,7 +2,7 @@ use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
 use crate::api::{DiskCorruption, MessageEnd, TracedMessage};
-use crate::cluster::{ClusterConfig, Probe};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Probe};
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Time};
 
@@ -502,4 +502,17 @@ fn violation_names_its_key() {
     assert_eq!(key("KV-1 one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
     assert_eq!(key("KV-5 \"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));
     assert_eq!(key("MOVE-4 no node can join"), None);
+}
+
+/// An interrupt would end the replay of so many records, and leave the node down.
+#[test]
+fn restart_without_waiting_replays_a_long_log() {
+    let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    for number in 0..10_100_u32 {
+        cluster.put(&number.to_le_bytes(), b"", &Default::default()).unwrap();
+    }
+    cluster.kill("node1").unwrap();
+    drop(cluster.without_waiting(|cluster| cluster.restart("node1")));
+    assert_eq!(cluster.count(), 10_100);
 }

@@ -7,6 +7,11 @@ use crate::storage::log::segments::Segment;
 use crate::storage::log::{self, Location, LogIdentity, LogRecovery, TornTail};
 use crate::storage::record::{FRAME_BYTES, Record, RecordError, RecordHeader};
 use crate::types::Epoch;
+use crate::types::sync::InterruptFlag;
+use crate::types::sync::atomic::Ordering;
+
+/// So many records are replayed in a moment, so an interrupt lets a shorter log open.
+const SHORT_LOG_RECORDS: u64 = 10_000;
 
 /// The result of reading a log up to its end or its first damage.
 #[derive(Default)]
@@ -36,6 +41,7 @@ impl LogScan {
         disk: &dyn Disk,
         identity: &LogIdentity,
         firsts: &[u64],
+        interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<LogScan, StorageError> {
         // All headers come first, so that a foreign or newer file is refused before any record is judged.
@@ -57,7 +63,7 @@ impl LogScan {
             let has_good_part = segment.is_ok();
             let is_last = index + 1 == firsts.len();
             let damage = match segment {
-                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, replay)?,
+                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, is_last, interrupt, replay)?,
                 Err(error) => Some(error),
             };
             if let Some(error) = damage {
@@ -86,6 +92,7 @@ impl LogScan {
         &mut self,
         mut reader: SegmentReader,
         is_last: bool,
+        interrupt: &InterruptFlag,
         replay: &mut dyn FnMut(Location, Record),
     ) -> Result<Option<StorageError>, StorageError> {
         let header = reader.segment.header;
@@ -96,6 +103,9 @@ impl LogScan {
             let next = self.report.last_sequence + 1;
             let expected = next..=header.merged_upto.unwrap_or(next);
             match reader.next()? {
+                _ if self.report.records >= SHORT_LOG_RECORDS && interrupt.load(Ordering::Relaxed) => {
+                    return Err(StorageError::Interrupted);
+                }
                 ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
                     self.report.last_sequence = record.sequence;
                     self.epoch = record.epoch;
