@@ -111,6 +111,8 @@ pub(super) fn load(
     puts.finish(backend).map_err(refused)?;
     let keys = puts.acknowledged;
     if is_done.map_err(|problem| failure(problem, keys))? {
+        // Otherwise a session that ends here would leave the last keys on a quorum only.
+        backend.finish_writes();
         Ok(LoadProgress { done: true, ..file.progress(keys, puts.took) })
     } else {
         Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(keys)) })
