@@ -61,7 +61,7 @@ use crate::embedded::KeyValueStore;
 use crate::storage::directory::LockedDir;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Diagnostic, ErrorCode, error_with_diagnostic};
+use crate::types::{Diagnostic, ErrorCode, Limits, error_with_diagnostic};
 
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -235,7 +235,12 @@ fn last_line(synced_logs: Option<usize>) -> String {
 }
 
 fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<Cluster, Error> {
-    let config = ClusterConfig { segment_bytes: SEGMENT_BYTES, table_shards: TABLE_SHARDS, ..settings.config.clone() };
+    let config = ClusterConfig {
+        segment_bytes: SEGMENT_BYTES,
+        table_shards: TABLE_SHARDS,
+        limits: Limits::REAL_TIME,
+        ..settings.config.clone()
+    };
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
     let backing = match locked {

@@ -237,38 +237,61 @@ impl Log {
     /// [`StorageError::SegmentReplaced`] if a merge has moved the record since `at` was looked up; E101 if it is damaged.
     pub fn read(&self, at: Location) -> Result<Record, StorageError> {
         let length = at.length.min(record::MAX_RECORD_BYTES as u32);
-        let (segment, bytes) = self.read_bytes(Location { length, ..at })?;
+        let mut bytes = vec![0; length as usize];
+        let segment = self.read_bytes(Location { length, ..at }, &mut bytes)?;
         decode_whole(&bytes, &segment, at)
     }
 
-    /// Like [`Log::read`], for `locations` in ascending order. One call to the disk reads many records.
-    pub fn read_each(&self, mut locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
-        while let Some(&first) = locations.first() {
-            let is_near = |at: &Location| at.segment == first.segment && at.offset - first.offset < READ_CHUNK_BYTES;
-            let (chunk, rest) = locations.split_at(locations.partition_point(is_near));
-            let last = chunk[chunk.len() - 1];
-            let length = last.offset - first.offset + last.length;
-            let (segment, bytes) = self.read_bytes(Location { length, ..first })?;
-            for &at in chunk {
-                let record = &bytes[(at.offset - first.offset) as usize..][..at.length as usize];
-                visit(decode_whole(record, &segment, at)?);
+    /// Like [`Log::read`], for `locations` in ascending order. One call to the disk reads records that lie close together.
+    pub fn read_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+        self.read_chunks(locations, |nth, segment, bytes| decode_whole(bytes, segment, locations[nth]).map(&mut *visit))
+    }
+
+    /// Like [`Log::read_each`], but `visit` gets the index of each location, and the verified bytes of its record.
+    pub fn copy_each(&self, locations: &[Location], visit: &mut dyn FnMut(usize, &[u8])) -> Result<(), StorageError> {
+        self.read_chunks(locations, |nth, segment, bytes| {
+            let damaged = |error| StorageError::damaged(&segment.name, locations[nth].offset, error);
+            record::verify(bytes, segment.seed).map(|()| visit(nth, bytes)).map_err(damaged)
+        })
+    }
+
+    fn read_chunks(
+        &self,
+        locations: &[Location],
+        mut visit: impl FnMut(usize, &Segment, &[u8]) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut bytes = Vec::new();
+        let mut done = 0;
+        while let Some(&first) = locations.get(done) {
+            let is_near = |[previous, at]: &&[Location; 2]| {
+                at.segment == first.segment
+                    && at.offset - first.offset < READ_CHUNK_BYTES
+                    && at.offset - previous.offset < previous.length + MAX_GAP_BYTES
+            };
+            let last = done + locations[done..].array_windows().take_while(is_near).count();
+            let length = locations[last].offset - first.offset + locations[last].length;
+            bytes.resize(length as usize, 0);
+            let segment = self.read_bytes(Location { length, ..first }, &mut bytes)?;
+            for (nth, at) in (done..).zip(&locations[done..=last]) {
+                visit(nth, &segment, &bytes[(at.offset - first.offset) as usize..][..at.length as usize])?;
             }
-            locations = rest;
+            done = last + 1;
         }
         Ok(())
     }
 
+    /// Fills `bytes`, which has the length of `at`. Returns their segment.
     #[inline]
-    fn read_bytes(&self, at: Location) -> Result<(Segment, Vec<u8>), StorageError> {
+    fn read_bytes(&self, at: Location, bytes: &mut [u8]) -> Result<Segment, StorageError> {
         if self.written.load(Ordering::Acquire) < LogPosition::from(at).0 {
             self.write()?;
         }
 
         // A merge may rename the file between the lookup of its name and its opening. A second attempt finds the new name.
         let (segment, file) = self.open_segment(at.segment).or_else(|_| self.open_segment(at.segment))?;
-        let bytes = file.read(at.offset.into(), at.length.into());
-        let bytes = bytes.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
-        Ok((segment, bytes))
+        let read = file.read_at(at.offset.into(), bytes);
+        read.map_err(|error| StorageError::reading(&segment.name, at.offset, &error))?;
+        Ok(segment)
     }
 
     /// Returns the name of the file that holds the record at `at`, or `None` if a merge has moved the record.
@@ -372,6 +395,8 @@ fn ordinal(index: usize) -> u32 {
 pub const SYNC_INTERVAL: Time = Time(100 * Time::MILLISECOND.0);
 /// [`Log::read_each`] reads the records that begin within this many bytes at once.
 const READ_CHUNK_BYTES: u32 = 256 << 10;
+/// It reads across a gap of up to so many bytes. Copying more takes longer than another system call.
+const MAX_GAP_BYTES: u32 = 8 << 10;
 /// The low bits of an ordinal count merges. The other 28 number the segments of one process: 16 PiB of full ones.
 const GENERATION_BITS: u32 = 4;
 

@@ -191,6 +191,12 @@ pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
     Ok((Record { sequence: header.sequence, synced: header.synced, epoch: header.epoch, body }, length))
 }
 
+/// Decodes the body of a whole record that has passed [`verify`].
+pub(super) fn decode_verified(bytes: &[u8]) -> Result<RecordBody, RecordError> {
+    let header = RecordHeader::read(bytes)?;
+    RecordBody::decode(header.kind, &bytes[FRAME_BYTES..])
+}
+
 /// The fields of a record before its body. They cannot be trusted before [`RecordHeader::verify`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordHeader {

@@ -18,7 +18,7 @@
 //! **A log that has lost synced records** may lack a key that was never deleted: a merge has dropped its old entry, and
 //! the new one is lost. Until such a store is restored, its floors refuse no entry of another replica.
 //!
-//! The lock order is: the merge, the control records, shards ascending, then the cache's or the log's own locks.
+//! The lock order is: the records read ahead or the merge, the control records, shards ascending, then the cache's or the log's own locks.
 //!
 //! A read that misses the cache keeps its shard locked during the I/O, so that a merge cannot move the record. After a
 //! failed commit the table is ahead of the disk. The log then acknowledges nothing more, and a restart goes back to what
@@ -35,6 +35,7 @@ use crate::types::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
 use merge::MergeState;
+use read_ahead::ReadAhead;
 pub use recover::RecoveredState;
 
 mod ballots;
@@ -42,6 +43,7 @@ mod control;
 mod intents;
 mod merge;
 mod ranges;
+mod read_ahead;
 mod recover;
 mod runs;
 mod verify;
@@ -153,6 +155,7 @@ pub struct Store {
     format: AtomicU64,
     control: Mutex<ControlRecords>,
     merging: Mutex<MergeState>,
+    read_ahead: Mutex<ReadAhead>,
     /// The number of records that one step of a merge copies.
     merge_records: usize,
 }

@@ -144,17 +144,17 @@ impl Table {
     ///
     /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
     pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
-        self.page_where(ranges, after, limit, |_| true)
+        self.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot)))
     }
 
-    /// Like [`Table::page`], with only the keys that `is_wanted` accepts.
-    pub fn page_where(
+    /// Like [`Table::page`], with the `item` of each entry that has one.
+    pub fn page_of<T>(
         &self,
         ranges: &[TokenRange],
         after: Option<&Key>,
         limit: usize,
-        is_wanted: impl Fn(&Key) -> bool,
-    ) -> (Vec<(Key, Slot)>, bool) {
+        item: impl Fn(&Key, Slot) -> Option<T>,
+    ) -> (Vec<T>, bool) {
         let mut page = Vec::new();
         let first_shard = self.index(after.map_or(Token(0), Key::token));
         for index in first_shard..self.shards.len() {
@@ -167,12 +167,13 @@ impl Table {
             shard.slots.sort();
             let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
             let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
-            for (key, slot) in found.filter(|(key, slot)| is_wanted(key) && !shard.is_droppable(key, slot)) {
+            let current = found.filter(|(key, slot)| !shard.is_droppable(key, slot));
+            for item in current.filter_map(|(key, slot)| item(key, slot)) {
                 // Only an entry beyond the limit shows that more follow.
                 if page.len() == limit {
                     return (page, true);
                 }
-                page.push((key.clone(), slot));
+                page.push(item);
             }
         }
         (page, false)

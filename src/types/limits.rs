@@ -90,6 +90,9 @@ pub struct Limits {
     pub page_keys: usize,
     /// Bytes of keys and values in one page. A larger entry travels alone.
     pub page_bytes: usize,
+    /// Bytes of records that a node reads ahead of the pages that it sends. Reading so many takes tenths of a second
+    /// or more, so it is 0 where real clients would wait for the same thread.
+    pub read_ahead_bytes: usize,
     /// Bytes of keys and values in one message: at least a page, and at least the largest entry. The simulated network
     /// loses a longer message, and a frame on a socket has room for the default.
     pub frame_bytes: usize,
@@ -108,10 +111,14 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limits of every node outside a campaign.
+    /// The limits of a node whose thread also serves real clients.
+    pub const REAL_TIME: Limits = Limits { read_ahead_bytes: 0, ..Limits::DEFAULT };
+
+    /// The limits of every other node outside a campaign.
     pub const DEFAULT: Limits = Limits {
         page_keys: 500,
         page_bytes: 256 << 10,
+        read_ahead_bytes: 32 << 20,
         // An entry with an intent has two values.
         frame_bytes: MAX_KEY_BYTES + 2 * MAX_VALUE_CAP,
         streams: 16,

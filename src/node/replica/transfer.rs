@@ -74,7 +74,7 @@ impl Replica {
             return Ok(Staged::after(None, Reply::Versions { versions, more }));
         }
 
-        let (entries, more) = self.store.entries(ranges, after, self.limits.page_keys, self.limits.page_bytes)?;
+        let (entries, more) = self.store.stream_page(ranges, after, &self.limits)?;
         // The receiver of a range needs its floor before any of its entries.
         let floors = if after.is_none() { self.store.floors(ranges) } else { Vec::new() };
         Ok(Staged::after(None, Reply::Page { entries, more, floors }))

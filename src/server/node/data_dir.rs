@@ -31,7 +31,7 @@ use crate::storage::store::StoreOptions;
 use crate::types::clock::boot_id;
 use crate::types::rng::RngStreams;
 use crate::types::sync::Arc;
-use crate::types::{Epoch, NodeId, Time, check_label};
+use crate::types::{Epoch, Limits, NodeId, Time, check_label};
 
 /// An open data directory, and the node that it belongs to.
 pub struct NodeDir {
@@ -191,7 +191,8 @@ impl NodeDir {
             rng: RngStreams::new(boot_id::random()).stream(&format!("node {}", id.0)),
         };
 
-        let (node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
+        let (mut node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
+        node.set_limits(Limits::REAL_TIME);
         if let Some(note) = recovered.rollback_note(&self.label) {
             (self.settings.print)(&note);
         }

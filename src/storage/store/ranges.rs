@@ -9,14 +9,13 @@ impl Store {
     ///
     /// `ranges` must be ascending and disjoint. The keys are in (token, key) order.
     pub fn versions(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Version)>, bool) {
-        let (page, more) = self.table.page(ranges, after, limit);
-        (page.into_iter().map(|(key, slot)| (key, slot.version)).collect(), more)
+        self.table.page_of(ranges, after, limit, |key, slot| Some((key.clone(), slot.version)))
     }
 
     /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value, and omits hidden keys.
     pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
-        let (page, more) = self.table.page_where(ranges, after, limit, |key| !key.is_hidden());
-        (page.into_iter().map(|(key, slot)| KeyListing::of(key, slot, now)).collect(), more)
+        let listing = |key: &Key, slot| (!key.is_hidden()).then(|| KeyListing::of(key.clone(), slot, now));
+        self.table.page_of(ranges, after, limit, listing)
     }
 
     /// Like [`Store::list`], for the keys in `range` that `select` accepts, and in no order. It reads each shard from start
@@ -51,7 +50,7 @@ impl Store {
         bytes: usize,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let (page, more) = self.table.page(ranges, after, limit);
-        let (entries, is_cut) = self.read_page(page, bytes)?;
+        let (entries, is_cut) = self.read_page(page, bytes, |_, _| None)?;
         Ok((entries, more || is_cut))
     }
 
@@ -61,11 +60,18 @@ impl Store {
     /// A record cannot be read.
     pub fn entries_of(&self, keys: &[Key], bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let with_slot = |key: &Key| Some((key.clone(), self.table.lock(key.token()).current(key)?));
-        self.read_page(keys.iter().filter_map(with_slot).collect(), bytes)
+        self.read_page(keys.iter().filter_map(with_slot).collect(), bytes, |_, _| None)
     }
 
     /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are left.
-    fn read_page(&self, page: Vec<(Key, Slot)>, bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+    ///
+    /// `was_read` supplies the entries that need no read.
+    pub(super) fn read_page(
+        &self,
+        page: Vec<(Key, Slot)>,
+        bytes: usize,
+        mut was_read: impl FnMut(&Key, Slot) -> Option<Entry>,
+    ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let mut entries = Vec::with_capacity(page.len());
         let mut total = 0;
         for (key, slot) in page {
@@ -73,8 +79,8 @@ impl Store {
             if total > bytes && !entries.is_empty() {
                 return Ok((entries, true));
             }
-            // A key that was discarded since the page was taken is left out.
-            if let Some(entry) = self.peek(&key)? {
+            // A key that was discarded since the page was taken may be left out.
+            if let Some(entry) = was_read(&key, slot).map_or_else(|| self.peek(&key), |entry| Ok(Some(entry)))? {
                 entries.push((key, entry));
             }
         }
@@ -147,6 +153,9 @@ impl Store {
         discard: &[TokenRange],
         cleared_before: Version,
     ) -> StoreResult<LogPosition> {
+        if epoch > self.epoch() {
+            self.forget_read_ahead();
+        }
         let mut control = self.control();
         if epoch <= self.epoch() {
             return Ok(control.position);

@@ -85,6 +85,7 @@ impl Store {
             format: AtomicU64::new(format.into()),
             control: Mutex::new(control),
             merging: Mutex::new(merging),
+            read_ahead: Mutex::default(),
             merge_records: Limits::DEFAULT.merge_records,
         };
         Ok((store, RecoveredState { log: report, clock, recovering, incarnation, ..state }))

@@ -10,6 +10,7 @@ mod contract;
 mod crash;
 mod merging;
 mod model;
+mod read_ahead;
 mod threads;
 
 fn key(number: u64) -> Key {

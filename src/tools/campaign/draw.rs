@@ -45,6 +45,7 @@ impl SeedPlan {
         config.limits = Limits {
             page_keys: tiny(rng),
             page_bytes: tiny(rng) * ENTRY_BYTES,
+            read_ahead_bytes: streams.stream("read ahead").below(4 << 10) as usize,
             frame_bytes: MAX_ENTRY_BYTES + streams.stream("frames").below(ENTRY_BYTES as u64) as usize,
             streams: tiny(rng),
             hint_window: tiny(rng),
