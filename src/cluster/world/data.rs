@@ -137,18 +137,27 @@ impl World {
         self.processes().take(1).flat_map(|(_, process)| process.replica().store().shard_ranges())
     }
 
-    /// Adds the keys in `range` that `select` accepts to `stored`.
+    /// Adds the keys of the shard `range` that `select` accepts to `stored`.
     fn add_keys(&self, stored: &mut StoredKeys, range: TokenRange, select: impl Fn(&Key) -> bool) {
         let mut newest = KeyMap::default();
+        let mut last_digest = None;
+        let mut copies = 0;
         for (id, process) in self.processes() {
-            let copies = stored.copies.entry(id).or_default();
-            process.replica().store().list_unsorted(range, self.now, &select, |mut listed| {
-                hide_cleared(&mut listed, &self.topology);
-                *copies += u64::from(listed.visible);
-                let state = (listed.version, listed.visible, listed.has_intent);
-                let known = newest.get_or_insert_with(&listed.key, || state);
-                *known = state.max(*known);
-            });
+            let store = process.replica().store();
+            // With no more nodes than replicas, as by default, a node usually has what the one before it had.
+            let digest = store.shard_digest(range.first);
+            if digest.is_none() || digest != last_digest {
+                last_digest = digest;
+                copies = 0;
+                store.list_unsorted(range, self.now, &select, |mut listed| {
+                    hide_cleared(&mut listed, &self.topology);
+                    copies += u64::from(listed.visible);
+                    let state = (listed.version, listed.visible, listed.has_intent);
+                    let known = newest.get_or_insert_with(&listed.key, || state);
+                    *known = state.max(*known);
+                });
+            }
+            *stored.copies.entry(id).or_default() += copies;
         }
 
         // Tombstones are dropped only now, so that one hides the older values on other nodes.

@@ -3,6 +3,7 @@
 //! Every change here returns a log position. Sync it before answering.
 
 use super::*;
+use crate::types::Token;
 
 impl Store {
     /// Returns the versions of at most `limit` keys after the key `after`, and whether more follow.
@@ -36,6 +37,13 @@ impl Store {
     /// Returns the tokens of each shard, ascending.
     pub fn shard_ranges(&self) -> impl Iterator<Item = TokenRange> {
         self.table.parts(TokenRange::ALL).map(|(_, range)| range)
+    }
+
+    /// Returns a digest of the shard of `token` in O(1). Two stores with the same one list the same for that shard.
+    ///
+    /// It is `None` if the shard has an entry with an expiry time or a lineage.
+    pub fn shard_digest(&self, token: Token) -> Option<RangeDigest> {
+        self.table.lock(token).plain_digest()
     }
 
     /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the cache.

@@ -115,6 +115,12 @@ impl Shard {
         RangeDigest { versions: self.len() as u64 - self.droppable, tombstones, sum: self.sum, floors: 0 }
     }
 
+    /// Returns the digest in O(1), unless an entry has an expiry time or a lineage. Such an entry can change while it keeps
+    /// its version, so only without them do equal digests mean equal entries.
+    pub fn plain_digest(&self) -> Option<RangeDigest> {
+        (self.updated == 0 && !self.slots.any_expires()).then(|| self.digest(Time(0)))
+    }
+
     /// Adds each entry in `ranges` (ascending, disjoint) to the digest of its range's group.
     fn add_digests(&self, ranges: &[(TokenRange, usize)], now: Time, digests: &mut [RangeDigest]) {
         for (key, slot) in self.current_within(TokenRange::ALL) {

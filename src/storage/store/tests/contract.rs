@@ -545,3 +545,15 @@ fn rolled_back_store_absorbs_below_floor() {
     assert_eq!(get(&store, 2), Some(entry(5)));
     assert_sound(&store);
 }
+
+/// A value that expires is replaced by a tombstone of the same version, at different times on different replicas.
+#[test]
+fn shard_digest_is_missing_while_a_value_can_expire() {
+    let (store, _) = open(&MemoryDisk::new(), 1 << 20);
+    let digest = || store.shard_digest(key(1).token());
+    let empty = digest();
+    put(&store, 1, &entry(1));
+    assert!(empty.is_some() && digest().is_some() && digest() != empty);
+    put(&store, 1, &Entry { expires: Some(Time(9)), ..entry(2) });
+    assert_eq!(digest(), None);
+}
