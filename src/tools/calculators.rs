@@ -29,7 +29,11 @@ use std::sync::atomic::AtomicBool;
 use crate::cluster::Cluster;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::{CommandError, Query};
+use crate::types::{Key, Token};
 use pool::Pool;
+
+/// So many values are read in some hundredths of a second.
+const KEYS_PER_PART: usize = 10_000;
 
 /// A query, with the cluster, the seed and the threads that answer it.
 struct QueryContext<'a> {
@@ -45,6 +49,27 @@ impl<'a> QueryContext<'a> {
         let given = query.count("--seed", 0..=u64::MAX)?;
         let seed = given.or(cluster.map(|cluster| cluster.config().seed)).unwrap_or(1);
         Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
+    }
+
+    /// Returns the token of each key of the session, and its size in bytes with the value. They are sorted by token.
+    fn key_sizes(&self) -> Result<Vec<(Token, u64)>, CommandError> {
+        let Some(cluster) = self.cluster else { return Ok(Vec::new()) };
+        let stored = cluster.world().scan_keys();
+        self.pool.check()?;
+        let keys = stored?.keys;
+
+        let size_of = cluster.world().size_reader();
+        let parts = Vec::from_iter(keys.chunks(KEYS_PER_PART));
+        let read = |part: usize| {
+            let with_size = |key: &Key| Some(size_of(key).transpose()?.map(|size| (key.token(), size)));
+            parts[part].iter().filter_map(with_size).collect::<Result<Vec<_>, _>>()
+        };
+        let mut sizes = Vec::new();
+        for part in self.pool.map("reading the keys", parts.len(), read)? {
+            sizes.extend(part?);
+        }
+        sizes.sort_unstable();
+        Ok(sizes)
     }
 
     /// Returns E401. `problem` says what is wrong, and `hint` what to do.

@@ -61,18 +61,18 @@ impl World {
         self.stored_keys().keys.len() as u64
     }
 
-    /// Returns each key's token and its size in bytes with the value, sorted by token.
-    pub(crate) fn key_sizes(&self) -> Result<Vec<(Token, u64)>, Error> {
-        let mut sizes = Vec::new();
-        for key in self.stored_keys().keys {
-            let replicas = self.topology.replicas(key.token()).as_slice();
-            let value = replicas.iter().find_map(|node| self.stored_value(*node, &key).transpose()).transpose()?;
-            if let Some(value) = value {
-                sizes.push((key.token(), (key.bytes().len() + value.len()) as u64));
+    /// Returns a function that reads the size of a key with its value, in bytes. Several threads can call it.
+    pub(crate) fn size_reader(&self) -> impl Fn(&Key) -> Result<Option<u64>, Error> + Sync {
+        let stores = BTreeMap::from_iter(self.processes().map(|(id, process)| (id, process.replica().store())));
+        let topology = &self.topology;
+        move |key| {
+            for store in topology.replicas(key.token()).as_slice().iter().filter_map(|node| stores.get(node)) {
+                if let Some(value) = store.peek(key)?.and_then(|entry| entry.value) {
+                    return Ok(Some((key.bytes().len() + value.len()) as u64));
+                }
             }
+            Ok(None)
         }
-        sizes.sort_unstable();
-        Ok(sizes)
     }
 
     /// Reads a node's value of a key, bypassing its cache.

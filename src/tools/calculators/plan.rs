@@ -308,11 +308,11 @@ enum DataVolume {
 impl DataVolume {
     fn read(context: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
         let given = read_data(context.query)?;
-        let (None, Some(cluster)) = (given, context.cluster) else {
+        if given.is_some() || context.cluster.is_none() {
             return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
-        };
+        }
 
-        let keys = cluster.world().key_sizes()?;
+        let keys = context.key_sizes()?;
         if keys.is_empty() {
             return context.refuse("the cluster holds no keys", "describe its data with --data 2TB");
         }

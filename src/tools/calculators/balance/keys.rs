@@ -35,7 +35,7 @@ impl KeySource {
 
         let own = match query.text("--keys") {
             Some("session") => {
-                let keys = context.cluster.map(|cluster| cluster.world().key_sizes()).transpose()?.unwrap_or_default();
+                let keys = context.key_sizes()?;
                 KeySource::Session(keys.iter().map(|(token, _)| token.0).collect())
             }
             Some(text) if let Some(path) = text.strip_prefix("file:") => KeySource::File(path.to_owned()),
