@@ -95,7 +95,7 @@ fn search(bug: Bug) -> Search {
     };
     let scene = |scene| Search::Runs(Runs { name: "scene", kind: Kind::Scene(scene), most: 20 });
     match bug {
-        Bug::B01 | Bug::L33 => runs(Profile::Membership, 300, 2_000),
+        Bug::B01 => runs(Profile::Membership, 300, 2_000),
         Bug::B02 => runs(Profile::Membership, 300, 200),
         Bug::B03 => Search::Test("protocol::election::tests::scripts::proposal"),
         Bug::B05 => runs(Profile::Membership, 300, 200),
@@ -137,6 +137,7 @@ fn search(bug: Bug) -> Search {
         Bug::L15 | Bug::L16 | Bug::L19 | Bug::L20 | Bug::L25 => runs(Profile::Network, 200, 400),
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
         Bug::L41 | Bug::L42 => runs(Profile::Skew, 300, 400),
+        Bug::L33 => Search::Test("protocol::ring_change::tests::scripts::retire_by_digests"),
         Bug::L40 => runs(Profile::Network, 300, 400),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_peers"),
