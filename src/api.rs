@@ -34,6 +34,7 @@ pub use error::Error;
 
 pub use crate::node::NodeOutage;
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
+pub use crate::protocol::resends::ResendOptions;
 pub use crate::protocol::ring_change::RepairStats;
 pub use crate::storage::StorageError;
 pub use crate::types::{Condition, Diagnostic, ErrorCode, Expiry, Found, KeyChange, KeyWrite, Transaction};

@@ -58,7 +58,7 @@ use self::world::World;
 use self::world::event::SimEvent;
 use self::world::observation::{LossCause, Observation, Sink};
 use crate::api::latency::Latency;
-use crate::api::{ClusterSettings, Error, OpReport, OpenReport};
+use crate::api::{ClusterSettings, Error, OpReport, OpenReport, ResendOptions};
 use crate::node::NodeOutput;
 use crate::protocol::hints::HintOptions;
 use crate::storage::log::SyncPolicy;
@@ -117,6 +117,8 @@ pub struct ClusterConfig {
     pub latency: Latency,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
+    /// The settings of hedged reads and re-sends.
+    pub resends: ResendOptions,
     /// The intervals and timeouts of gossip, failure detection and elections.
     pub agents: AgentOptions,
     /// Sizes of pages, windows and steps.
@@ -143,6 +145,7 @@ impl Default for ClusterConfig {
             max_value: shared.max_value,
             recover_prefix: shared.recover_prefix,
             hints: shared.hints,
+            resends: shared.resends,
             nodes: 0,
             seed: 1,
             segment_bytes: 64 << 20,
@@ -170,6 +173,7 @@ impl ClusterConfig {
             max_value: self.max_value,
             recover_prefix: self.recover_prefix,
             hints: self.hints,
+            resends: self.resends,
         }
     }
 }

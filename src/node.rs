@@ -52,6 +52,7 @@ use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation};
+use crate::protocol::resends::{ResendBudget, ResendOptions};
 use crate::protocol::transaction::{Conclusion, Phase};
 use crate::protocol::witness::{LogClaim, Witness};
 use crate::ring::topology::{Topology, TopologyCache};
@@ -147,6 +148,7 @@ pub struct NodeConfig {
     pub contact: Option<NodeId>,
     pub agent: AgentOptions,
     pub hints: HintOptions,
+    pub resends: ResendOptions,
     /// The newest term, if no vote of this node can be in flight: all nodes start together, or the operator knows that
     /// it is alone. A node that has lost its vote then votes again after that term. Its own log cannot tell it that.
     pub newest_term: Option<u64>,
@@ -175,6 +177,9 @@ pub struct Node {
     clock: HybridClock,
     clock_watch: ClockWatch,
     hints: Hints,
+    /// See [`ResendOptions::hedge`].
+    hedge: Option<Time>,
+    resends: ResendBudget,
     rng: Rng,
     /// A task that is being driven leaves `None` in its place. That is cheaper than removing it for every reply.
     tasks: BTreeMap<TaskId, Option<RunningTask>>,
@@ -261,6 +266,8 @@ impl Node {
             clock,
             clock_watch: ClockWatch::new(now),
             hints: Hints::new(config.hints),
+            hedge: config.resends.hedge,
+            resends: ResendBudget::new(config.resends.budget),
             rng,
             tasks: BTreeMap::new(),
             timers: BTreeSet::new(),
@@ -435,7 +442,8 @@ impl Node {
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
             (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
-            (Body::Answer(answer), RequestId::Task { task, attempt, .. }) => {
+            (Body::Answer(answer), RequestId::Task { task, attempt, sent, .. }) => {
+                self.resends.on_answer(now.monotonic, from, sent);
                 self.on_task_answer(now, from, (task, attempt), answer);
             }
             (Body::Answer(answer), RequestId::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),

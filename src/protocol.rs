@@ -6,6 +6,7 @@
 //! | to learn | see |
 //! |---|---|
 //! | how a put or a get runs, with retries and read repair | [`operation`] |
+//! | which retries and hedged reads a busy replica is spared | [`resends`] |
 //! | how several keys change atomically | [`transaction`] |
 //! | when enough replicas have answered | [`quorum`] |
 //! | how a write gets its version | [`hlc`] |
@@ -32,6 +33,7 @@ pub mod membership;
 pub mod message;
 pub mod operation;
 pub mod quorum;
+pub mod resends;
 pub mod ring_change;
 #[cfg(test)]
 mod testing;

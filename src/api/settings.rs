@@ -1,6 +1,7 @@
 //! The settings that the command line gives to every kind of cluster.
 
 use crate::protocol::hints::HintOptions;
+use crate::protocol::resends::ResendOptions;
 use crate::storage::log::SyncPolicy;
 use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Time};
 
@@ -25,6 +26,8 @@ pub struct ClusterSettings {
     pub recover_prefix: bool,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
+    /// The settings of hedged reads and re-sends.
+    pub resends: ResendOptions,
 }
 
 impl Default for ClusterSettings {
@@ -39,6 +42,7 @@ impl Default for ClusterSettings {
             max_value: DEFAULT_MAX_VALUE,
             recover_prefix: false,
             hints: HintOptions::default(),
+            resends: ResendOptions::default(),
         }
     }
 }

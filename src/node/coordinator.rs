@@ -7,6 +7,7 @@ use super::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{Effect, Goal, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::protocol::resends::SentRequests;
 use crate::protocol::transaction::{StepFailure, StepSuccess};
 use crate::ring::topology::Need;
 use crate::types::sync::Arc;
@@ -128,6 +129,7 @@ pub struct Task {
     /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
     /// not count.
     attempt: u8,
+    sent: SentRequests,
     /// True if the last plan was made during a ring change.
     is_in_ring_change: bool,
     is_answered: bool,
@@ -163,6 +165,7 @@ impl Task {
     pub(super) fn next_attempt(&mut self) {
         self.attempt = self.attempt.wrapping_add(1);
         self.confirmed = NodeList::NONE;
+        self.sent.next_attempt();
     }
 
     fn answer(
@@ -234,6 +237,7 @@ impl Node {
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
             attempt: 0,
+            sent: SentRequests::new(now.monotonic),
             is_in_ring_change: false,
             is_answered: false,
             wake_at: Time::NEVER,
@@ -247,7 +251,7 @@ impl Node {
             Ok(mut operation) => {
                 self.next_task += 1;
                 operation.heed_ballots();
-                self.drive(now, task, operation);
+                self.drive(now, task, operation, false);
             }
             Err(unavailable) => self.deliver(now, task.owner, task.answer(Err(unavailable), None, 0), Version::ZERO),
         }
@@ -277,6 +281,7 @@ impl Node {
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         let mut get = Box::new(Operation::get(plan, repair, key, absent, now.monotonic, deadline));
         get.repair_in_background();
+        get.hedge_after(now.monotonic, self.hedge);
         if self.asks_all_once {
             get.ask_all();
         }
@@ -336,12 +341,22 @@ impl Node {
     }
 
     /// Carries out the operation's steps. If it has to wait, puts the task (back) into `self.tasks`.
-    fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>) {
+    ///
+    /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
+    fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
         operation.set_clocks(now.monotonic, now.shared);
         loop {
-            let id = RequestId::Task { run: self.run, task: task.id, operation: task.operation, attempt: task.attempt };
-            match operation.poll() {
-                Step::Send { to, request } => self.send(to, id, Body::Request(request.clone())),
+            let (run, sent) = (self.run, now.monotonic);
+            let id = RequestId::Task { run, task: task.id, operation: task.operation, attempt: task.attempt, sent };
+            let step = operation.poll();
+            // Any other step begins a new round, whose requests are first ones.
+            is_retry &= matches!(step, Step::Send { .. } | Step::SendTopology { .. } | Step::Hint { .. });
+            match step {
+                Step::Send { to, request } => {
+                    if self.resends.admit(now.monotonic, &mut task.sent, to, request, is_retry) {
+                        self.send(to, id, Body::Request(request.clone()));
+                    }
+                }
                 Step::SendTopology { to } => self.send_topology(to, id),
                 Step::Replan(topology) => {
                     self.adopt(now, &topology);
@@ -398,12 +413,14 @@ impl Node {
             task.wake_at = Time::NEVER;
 
             // Its replicas may have left with an aborted ring change, so that no refusal brings the new topology.
-            if !task.is_answered && task.planned.epoch < self.replica.topology_epoch() {
+            let is_outdated = !task.is_answered && task.planned.epoch < self.replica.topology_epoch();
+            if is_outdated {
                 self.adopt(now, &self.replica.topology());
                 self.replan(&mut task, &mut operation);
             }
             operation.on_time(now.monotonic);
-            self.drive(now, task, operation);
+            let is_retry = !task.is_answered && !is_outdated;
+            self.drive(now, task, operation, is_retry);
         }
     }
 
@@ -411,7 +428,7 @@ impl Node {
     pub(super) fn time_out_tasks(&mut self, now: &Now) {
         for (task, mut operation) in std::mem::take(&mut self.tasks).into_values().flatten() {
             operation.on_time(task.request.deadline);
-            self.drive(now, task, operation);
+            self.drive(now, task, operation, false);
         }
     }
 
@@ -427,7 +444,7 @@ impl Node {
             operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
         }
         operation.on_reply(from, answer);
-        self.drive(now, task, operation);
+        self.drive(now, task, operation, false);
     }
 
     /// Passes a task's result on; or unblocks its request; or, after the read of a delete, starts to write its tombstone.

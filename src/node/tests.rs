@@ -123,6 +123,7 @@ impl Net {
             contact: None,
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
+            resends: ResendOptions::default(),
             newest_term: None,
             witness: Witness::default(),
             boot: self.boot,
@@ -507,8 +508,9 @@ fn task_lookup_matches_run_and_attempt() {
     let mut net = Net::of(3, 1);
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
-    let find =
-        |run, attempt| node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt }).map(Task::operation);
+    let find = |run, attempt| {
+        node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt, sent: Time(0) }).map(Task::operation)
+    };
     assert_eq!([find(node.run(), 0), find(node.run(), 1), find(RunId(0), 0)], [Some(operation), None, None]);
 }
 
@@ -554,6 +556,24 @@ fn put_retry_uses_newest_epoch() {
     node.wake_tasks(&Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
     let is_new = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
     assert!(take_messages(node).iter().any(is_new));
+}
+
+/// Without the budget, each put would be sent twenty times.
+#[test]
+fn silent_replica_gets_few_resends() {
+    let mut net = Net::of(3, 1);
+    for number in 0..100 {
+        net.begin_put(1, &format!("key{number}"), "1", Level::All);
+    }
+    let now = net.now();
+    let node = net.node(1);
+    take_messages(node);
+    let mut resends = 0;
+    for round in 1..20 {
+        node.wake_tasks(&Now { monotonic: now.monotonic.plus(Time(round * RETRY_EVERY.0)), ..now });
+        resends += take_messages(node).iter().filter(|sent| sent.to == NodeId(2)).count();
+    }
+    assert_eq!(resends, 10 + 19, "the tokens, and a probe in each round");
 }
 
 #[test]

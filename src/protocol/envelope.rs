@@ -89,8 +89,9 @@ impl Body {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RequestId {
     /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the answers so far
-    /// stop counting, as when a put takes a new version.
-    Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8 },
+    /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it learns
+    /// [how busy the replica is](super::resends).
+    Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8, sent: Time },
     /// The sender's hint number `id`.
     Hint { run: RunId, id: u64 },
     /// Request number `id` of the leader's ring change. Once a run of the receiver has answered this change, it is the

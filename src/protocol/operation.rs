@@ -19,7 +19,8 @@
 //!
 //! Until the answer, a silent replica gets the request again every [`RETRY_EVERY`]. A read first asks further replicas,
 //! after [`WIDEN_AFTER`]. Replicas that are believed dead are asked only when others are silent. The driver keeps hints
-//! for the replicas that a put did not reach.
+//! for the replicas that a put did not reach. It may leave out any request that a timer has caused: see
+//! [`resends`](super::resends).
 //!
 //! A replica in another epoch refuses. If the replica is behind, the driver sends it the topology, and it is asked
 //! again. If the plan is behind, the driver calls [`Operation::replan_put`] or [`Operation::replan_get`].
@@ -56,7 +57,7 @@ use crate::types::{Entry, Key, NodeId, Time, Version};
 /// The time after which a silent replica gets the request again: 50 ms, about fifty round trips on a local network.
 /// That allows twenty attempts within the default deadline of a second, and does not flood a slow replica.
 pub const RETRY_EVERY: Time = Time(50_000);
-/// The time after which a read asks further replicas: 10 ms, several times what a healthy replica needs. Asking one
+/// The default time after which a read asks further replicas: 10 ms, several times what a healthy replica needs. Asking one
 /// replica too many is cheap; waiting delays the client.
 pub const WIDEN_AFTER: Time = Time(10_000);
 

@@ -77,6 +77,7 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
             task: TaskId(supply.number()),
             operation: OperationId(supply.number()),
             attempt: 0,
+            sent: Time(0),
         },
         1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number() },
         _ => RequestId::Agent,

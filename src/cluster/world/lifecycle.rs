@@ -203,6 +203,7 @@ impl World {
             contact: None,
             agent: self.config.agents.clone(),
             hints: self.config.hints,
+            resends: self.config.resends,
             // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
             newest_term: (self.nodes.len() == 1).then_some(self.elected_term),
             witness: Witness::default(),

@@ -52,6 +52,9 @@ pub struct Get {
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
     retry_at: Time,
+    /// The time after which further replicas are asked, and the moment at which that first happens.
+    hedge: Time,
+    hedge_at: Time,
     deadline: Time,
 }
 
@@ -86,6 +89,8 @@ impl Operation {
             replan: PendingReplan::default(),
             timed_out: false,
             retry_at: now.plus(WIDEN_AFTER),
+            hedge: WIDEN_AFTER,
+            hedge_at: now.plus(WIDEN_AFTER),
             deadline,
         })
     }
@@ -94,6 +99,14 @@ impl Operation {
     /// can do so without delaying the client.
     pub fn repair_in_background(&mut self) {
         self.as_get().in_background = true;
+    }
+
+    /// Sets the time after which a get that starts `now` asks further replicas. With `None` it waits for the first ones.
+    pub fn hedge_after(&mut self, now: Time, hedge: Option<Time>) {
+        let get = self.as_get();
+        get.hedge = hedge.unwrap_or(Time::NEVER);
+        get.hedge_at = now.plus(get.hedge);
+        get.retry_at = get.hedge_at.min(now.plus(RETRY_EVERY));
     }
 
     /// Makes a get ask all replicas for their values at once, and repair only after its answer.
@@ -380,6 +393,7 @@ impl Get {
 
         let mut widened = false;
         match (self.state, &mut self.repair) {
+            (GetState::Open, None) if now < self.hedge_at => self.read.progress.retry(),
             (GetState::Open, None) => widened = self.read.widen(),
             (GetState::Open, Some(repair)) if repair.is_outvoted() => self.state = GetState::Outvoted,
             (GetState::Open, Some(repair)) => repair.retry(),
@@ -391,6 +405,9 @@ impl Get {
         }
 
         // Replicas that were asked just now get as much time as the first ones.
-        self.retry_at = now.plus(if widened { WIDEN_AFTER } else { RETRY_EVERY });
+        self.retry_at = now.plus(if widened { self.hedge.min(RETRY_EVERY) } else { RETRY_EVERY });
+        if now < self.hedge_at {
+            self.retry_at = self.retry_at.min(self.hedge_at);
+        }
     }
 }

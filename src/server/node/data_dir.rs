@@ -182,6 +182,7 @@ impl NodeDir {
             contact,
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
             hints: self.settings.config.hints,
+            resends: self.settings.config.resends,
             // No term is as high as the wall clock in microseconds.
             newest_term: self.settings.is_alone.then_some(now.wall.0),
             witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),

@@ -116,7 +116,10 @@ fn remarks(later: f64) -> [String; 4] {
             "kvsim: the same cluster with kvsim's default behaviour. A read asks R replicas, and any others after \
              {widen}. A quorum read repairs stale replicas before it returns."
         ),
-        format!("kvsim also resends a request after {retry}. This shortens the tail, because delays are independent."),
+        format!(
+            "kvsim also resends a request after {retry}, within its budget. This shortens the tail, because delays are \
+             independent."
+        ),
     ]
 }
 

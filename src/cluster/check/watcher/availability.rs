@@ -9,6 +9,7 @@
 //! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 //! An update is not judged once it has waited for another, or needed a second ballot: that uses up its time.
+//! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`].
 
 use std::collections::BTreeMap;
 
@@ -47,6 +48,7 @@ impl Checkers {
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let was_held_up = || world.faults.clock_set_back > half_time && was_refused_late();
 
+        let hedges_in_time = world.config.resends.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults.are_off()));
@@ -54,6 +56,7 @@ impl Checkers {
             }
             Ok(Outcome::Contended { .. }) => return,
             _ if watcher.is_contended(answer.operation) => return,
+            Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
@@ -171,8 +174,7 @@ impl Impairments {
 
     /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
     fn willing_since(&self, replica: NodeId, answer: &ClientAnswer) -> Time {
-        // A delete reads first, which may use up its time.
-        let reads = answer.is_update || answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
+        let reads = answer.is_update || began_with_read(answer);
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
         recovered.max(self.ended(&[Impairment::RolledBack(replica), Impairment::Disk(replica)]))
     }
@@ -219,6 +221,11 @@ impl Impairments {
     }
 }
 
+/// Returns true for a get, and for a delete. A delete reads first, which may use up its time.
+fn began_with_read(answer: &ClientAnswer) -> bool {
+    answer.written.as_ref().is_none_or(|entry| entry.value.is_none())
+}
+
 /// Returns true if a message takes at most `max_ms`. With an exponential tail, the mean must be at most [`FAST_MS`].
 fn is_within(latency: &Latency, max_ms: f64) -> bool {
     match latency {
@@ -236,5 +243,7 @@ const FAST_MS: f64 = 5.0;
 const TOLERATED_MS: f64 = 50.0;
 /// The most that a node may be slower in an otherwise sound network. A message then takes 10 ms, and a sync 20 ms.
 const TOLERATED_FACTOR: f64 = 20.0;
+/// The latest hedge with which a read must get past a silent replica in time.
+const MAX_HEDGE: Time = Time(50_000);
 /// No work of a node takes this many steps without a pause.
 const MAX_TIMER_BURST: u32 = 1_000;

@@ -90,7 +90,13 @@ pub(super) fn envelopes() -> Vec<Envelope> {
 
 fn abouts() -> [RequestId; 4] {
     [
-        RequestId::Task { run: RunId(u64::MAX), task: TaskId(9), operation: OperationId(u64::MAX), attempt: 2 },
+        RequestId::Task {
+            run: RunId(u64::MAX),
+            task: TaskId(9),
+            operation: OperationId(u64::MAX),
+            attempt: 2,
+            sent: Time(7),
+        },
         RequestId::Hint { run: RunId(1), id: 1 << 40 },
         RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7, receiver: Some(RunId(3)) },
         RequestId::Agent,

@@ -137,7 +137,8 @@ fn operation_without_faults_is_fast_and_asks_once() {
         let (key, entry) = (answer.key.clone(), answer.written.clone().unwrap());
         let request =
             Request::Put { epoch: answer.planned.epoch, key, entry, origin: crate::protocol::message::Origin::Client };
-        let request_id = RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0 };
+        let request_id =
+            RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0, sent: Time(0) };
         let to = answer.planned.replicas.as_slice()[0];
         let envelope =
             Envelope { from: A, run: RunId(0), log: None, future: None, to, request_id, body: Body::Request(request) };

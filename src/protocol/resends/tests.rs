@@ -1,0 +1,90 @@
+use super::*;
+use crate::protocol::message::Origin;
+use crate::types::{Entry, Epoch, Key, Version};
+
+const REPLICA: NodeId = NodeId(2);
+
+fn ms(ms: u64) -> Time {
+    Time(Time::SECOND.0 + ms * 1_000)
+}
+
+fn get() -> Request {
+    Request::Get { epoch: Epoch(1), key: Key::new("apple").unwrap() }
+}
+
+/// Sends `count` first requests at the time 0, and returns their operations.
+fn ask(budget: &mut ResendBudget, count: usize) -> Vec<SentRequests> {
+    let mut operations: Vec<SentRequests> = (0..count).map(|_| SentRequests::new(ms(0))).collect();
+    assert!(operations.iter_mut().all(|sent| budget.admit(ms(0), sent, REPLICA, &get(), false)));
+    operations
+}
+
+/// Returns the number of operations that may send their request again.
+fn retry(budget: &mut ResendBudget, operations: &mut [SentRequests], now: Time) -> usize {
+    operations.iter_mut().map(|sent| usize::from(budget.admit(now, sent, REPLICA, &get(), true))).sum()
+}
+
+#[test]
+fn busy_replica_gets_only_its_share() {
+    let mut budget = ResendBudget::new(Some(0.25));
+    let mut waiting = ask(&mut budget, 100);
+    budget.on_answer(ms(40), REPLICA, ms(0));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 10);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 0);
+    ask(&mut budget, 20);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(150)), 5);
+}
+
+#[test]
+fn idle_replica_gets_every_resend() {
+    let mut budget = ResendBudget::new(Some(0.1));
+    let mut waiting = ask(&mut budget, 100);
+    budget.on_answer(ms(2), REPLICA, ms(1));
+    // This answer was overtaken.
+    budget.on_answer(ms(45), REPLICA, ms(0));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 100);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);
+}
+
+#[test]
+fn wait_counts_from_the_last_resend() {
+    let mut budget = ResendBudget::new(Some(0.1));
+    let mut waiting = ask(&mut budget, 100);
+    budget.on_answer(ms(20), REPLICA, ms(0));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(150)), 10);
+}
+
+#[test]
+fn silent_replica_is_probed_until_it_answers() {
+    let mut budget = ResendBudget::new(Some(0.1));
+    let mut waiting = ask(&mut budget, 100);
+    budget.on_answer(ms(1), REPLICA, ms(0));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(300)), 1 + 10);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(350)), 1);
+    budget.on_answer(ms(351), REPLICA, ms(350));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(400)), 100);
+}
+
+#[test]
+fn first_write_needs_no_token() {
+    let mut budget = ResendBudget::new(Some(0.0));
+    let mut waiting = ask(&mut budget, 100);
+    retry(&mut budget, &mut waiting, ms(10));
+
+    let (key, entry) = (Key::new("apple").unwrap(), Entry::new(None, Version::ZERO, None));
+    let put = Request::Put { epoch: Epoch(1), key, entry, origin: Origin::Client };
+    let mut sent = SentRequests::new(ms(0));
+    assert!(!budget.admit(ms(10), &mut sent, REPLICA, &get(), true));
+    assert!(budget.admit(ms(10), &mut sent, REPLICA, &put, true));
+    assert!(!budget.admit(ms(20), &mut sent, REPLICA, &put, true));
+    sent.next_attempt();
+    assert!(budget.admit(ms(30), &mut sent, REPLICA, &put, true));
+}
+
+#[test]
+fn budget_can_be_turned_off() {
+    let mut budget = ResendBudget::new(None);
+    let mut waiting = ask(&mut budget, 100);
+    assert_eq!(retry(&mut budget, &mut waiting, ms(10)), 100);
+}
