@@ -70,6 +70,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         cli.shared.default_to(header);
     }
     cli.check_values().map_err(invalid)?;
+    cli.shared.capacity.validate().map_err(invalid)?;
     run::run(cli, format)
 }
 

@@ -6,8 +6,8 @@
 //! methods of [`Cluster`].
 //!
 //! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
-//! Messages travel through the network, and a commit takes as long as the disk needs. No decision of the protocol
-//! belongs here.
+//! Messages travel through the network, and a commit takes as long as the disk needs. With a [`Capacity`], requests
+//! also wait in their node's queue. No decision of the protocol belongs here.
 //!
 //! | part | holds |
 //! |---|---|
@@ -69,6 +69,7 @@ pub use admin::job::AdminJob;
 pub use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
+pub use world::capacity::{Capacity, ServiceTime};
 pub(crate) use world::delays;
 pub use world::trap::{Trap, TrapEffect};
 
@@ -115,6 +116,8 @@ pub struct ClusterConfig {
     pub recover_prefix: bool,
     /// The latency of a message between two nodes.
     pub latency: Latency,
+    /// The work that each node can do. With `None`, nodes never get busy.
+    pub capacity: Option<Capacity>,
     /// The settings of hinted handoff.
     pub hints: HintOptions,
     /// The settings of hedged reads and re-sends.
@@ -151,6 +154,7 @@ impl Default for ClusterConfig {
             segment_bytes: 64 << 20,
             table_shards: 64,
             latency: Latency::NETWORK,
+            capacity: None,
             agents: AgentOptions::default(),
             limits: Limits::DEFAULT,
             rare_branches: false,

@@ -50,7 +50,7 @@ pub struct NodeId(pub u32);
 /// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
 /// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it
 /// that a node has restarted in the middle of a change.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
 /// A position on the ring: the xxh3-64 hash of a key or of a virtual node.

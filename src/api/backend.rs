@@ -224,6 +224,9 @@ pub trait Simulator<Pending> {
     /// Plays events until the trace has `count` more, and returns those.
     fn step_events(&mut self, count: u64) -> Vec<EventReport>;
 
+    /// Returns the mean time for which a request with so many bytes keeps a node busy. It is 0 without a capacity.
+    fn request_cost(&self, bytes: usize) -> Time;
+
     /// Starts clients that work while virtual time passes.
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error>;
 

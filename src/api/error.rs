@@ -140,6 +140,8 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     ChangeAborted { label: String },
+    /// E136: a ring change was rolled back, because the queue of a simulated node has delayed or dropped its requests.
+    ChangeOverloaded { label: String },
     /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.
     ReceiverRecovering { label: String, awaited: Vec<String> },
     /// E136: a ring change was rolled back, because a node that it needs is up, but not restored yet.
@@ -177,6 +179,7 @@ impl Error {
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
+            | Error::ChangeOverloaded { .. }
             | Error::ReceiverRecovering { .. }
             | Error::ReceiverNotRestored { .. }
             | Error::ReceiverDown { .. } => ErrorCode::NodeState,
@@ -341,7 +344,8 @@ impl Error {
                     .hint(format!("{}read the key, or write it again", first_remedy(missing)))
             }
             Self::ReadTimeout { needed, acks, missing } => {
-                error(format!("timeout: {}", too_few(acks, *needed, missing))).hint(read_timeout_hint(acks.len()))
+                error(format!("timeout: {}", too_few(acks, *needed, missing)))
+                    .hint(read_timeout_hint(acks.len(), missing))
             }
             Self::Relayed(diagnostic) => diagnostic.clone(),
             Self::NoNodeAnswered { asked, is_write, remedy } => {
@@ -397,6 +401,10 @@ impl Error {
                     .unchanged()
                     .hint("add another node first, or delete the keys")
             }
+            Self::ChangeOverloaded { label } => error(format!(
+                "node '{label}' is overloaded, so the ring change was rolled back"
+            ))
+            .hint(format!("{LOWER_THE_LOAD}, then try again; or start kvsim with more --capacity or --bandwidth")),
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
                     "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
@@ -438,6 +446,9 @@ impl Error {
 
 /// The reason why a replica with a full disk refuses writes. It includes the code, which users search for.
 pub(crate) const DISK_FULL: &str = "KV-E120 disk full";
+
+/// The reason why a simulated node with a long or a full queue does not answer in time.
+pub(crate) const OVERLOADED: &str = "overloaded";
 
 /// Returns the reassurance that a failed write needs, and a failed read does not.
 pub(crate) fn unchanged(is_write: bool) -> &'static str {
@@ -503,17 +514,23 @@ fn first_remedy(missing: &[(String, Cow<'static, str>)]) -> String {
     let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
     match (&full[..], missing) {
         ([], []) => String::new(),
+        ([], _) if are_overloaded(missing) => format!("{LOWER_THE_LOAD}, then "),
         ([], _) => "bring nodes back, then ".to_owned(),
         _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
     }
 }
 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
-fn read_timeout_hint(answers: usize) -> String {
+fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)]) -> String {
     match answers {
+        _ if are_overloaded(missing) => format!("{LOWER_THE_LOAD}, then try again"),
         0 => "try again, or through another node (at the prompt: --via NODE)".to_owned(),
         _ => quorum_hint(answers, 1),
     }
+}
+
+fn are_overloaded(missing: &[(String, Cow<'static, str>)]) -> bool {
+    missing.iter().any(|(_, why)| *why == OVERLOADED)
 }
 
 /// Formats nodes with their reasons: ` (node2: down, node3: recovering)`.
@@ -522,6 +539,7 @@ pub(crate) fn reasons(missing: &[(String, Cow<'static, str>)]) -> String {
     if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }
 
+const LOWER_THE_LOAD: &str = "lower the load until the queues drain";
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 16;

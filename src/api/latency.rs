@@ -100,14 +100,13 @@ impl Latency {
     }
 
     fn sample_us(&self, rng: &mut Rng) -> f64 {
-        // 1 - unit is above 0, so logarithms are finite.
         match self {
-            Latency::Tailed { least, tail_us } => least.0 as f64 + (-libm::log(1.0 - rng.unit()) * tail_us).floor(),
+            Latency::Tailed { least, tail_us } => least.0 as f64 + (rng.exponential() * tail_us).floor(),
             Latency::Constant { ms } => ms * US,
             Latency::Uniform { from, to } => (from + (to - from) * rng.unit()) * US,
-            Latency::Exponential { rate } => -libm::log(1.0 - rng.unit()) / rate * US,
+            Latency::Exponential { rate } => rng.exponential() / rate * US,
             // Faster than `pow`.
-            Latency::Pareto { least, alpha } => least * libm::exp(-libm::log(1.0 - rng.unit()) / alpha) * US,
+            Latency::Pareto { least, alpha } => least * libm::exp(rng.exponential() / alpha) * US,
             Latency::Mix(parts) => {
                 let mut left = rng.unit() * 100.0;
                 for (percent, part) in parts {

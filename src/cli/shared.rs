@@ -8,6 +8,7 @@ use clap::{Arg, ArgMatches, Args, Command, value_parser};
 
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
+use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{self, CommandError, UsageError, grammar, units};
 use crate::engine::{EngineKind, EngineSettings};
@@ -109,6 +110,9 @@ pub(super) struct SharedFlags {
     /// Use a cluster that you run: etcd://HOST:PORT, valkey://HOST:PORT or redis://HOST:PORT (with TLS: etcds:// and so on)
     #[arg(long, value_name = "URL", global = true)]
     pub(super) connect: Option<String>,
+
+    #[command(flatten)]
+    pub(super) capacity: CapacityFlags,
 }
 
 /// A value of `--engine`. `None` stands for the simulated cluster.
@@ -123,6 +127,7 @@ impl SharedFlags {
         self.vnodes = self.vnodes.or(header.vnodes);
         self.seed = self.seed.or(header.seed);
         self.latency = self.latency.take().or(header.latency);
+        self.capacity = self.capacity.or(header.capacity);
     }
 
     fn config(&self) -> ClusterConfig {
@@ -141,6 +146,8 @@ impl SharedFlags {
             max_value: self.max_value,
             recover_prefix: self.recover.is_some(),
             latency: self.latency.clone().unwrap_or(Latency::NETWORK),
+            capacity: self.capacity.node_capacity(),
+            resends: self.capacity.resends(),
             ..defaults
         }
     }
@@ -235,6 +242,7 @@ fn supports(subcommand: &str, flag: &str) -> bool {
 
     let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
     let session = "consistency read write timeout format bail trust save";
+    let is_of_queues = among("capacity service bandwidth miss_cost queue shed");
     match subcommand {
         // A real engine has its own settings.
         "--engine" => among(session) || among("engine set nodes replicas ephemeral"),
@@ -253,12 +261,12 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         // It runs no cluster.
         "check" => among("format save"),
         // It is one node, with the machine's clock and network.
-        "node" => !among("nodes seed latency format bail trust save"),
+        "node" => !is_of_queues && !among("nodes seed latency format bail trust save"),
         // The nodes have their own settings.
         "client" => among("vnodes consistency read write timeout format bail trust"),
         // It runs no script, and with --fast no simulation.
         "serve" => !among("format bail trust save"),
-        "serve --fast" => !among("format bail trust save seed timeout latency"),
+        "serve --fast" => !is_of_queues && !among("format bail trust save seed timeout latency hedge resend_budget"),
         "completions" | "guide" | "man" | "help" => false,
         _ => true,
     }

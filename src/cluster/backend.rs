@@ -208,6 +208,10 @@ impl Simulator<OperationId> for Cluster {
         self.step_traced(count)
     }
 
+    fn request_cost(&self, bytes: usize) -> Time {
+        self.world.config.capacity.map_or(Time(0), |capacity| capacity.mean_cost(bytes))
+    }
+
     fn start_workload(&mut self, options: ClientsOptions) -> Result<(), Error> {
         self.start_clients(options)
     }

@@ -21,6 +21,12 @@ impl Cluster {
                     self.handle_outputs(node);
                 }
             }
+            SimEvent::Served { node } => {
+                if self.world.handle_served(node, &mut self.observers) {
+                    self.handle_outputs(node);
+                }
+                self.world.end_service(node, &mut self.observers);
+            }
             SimEvent::Committed { node, generation } => {
                 if self.world.finish_commit(node, generation, &mut self.observers) {
                     self.handle_outputs(node);

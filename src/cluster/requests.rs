@@ -10,7 +10,8 @@ use super::world::World;
 use super::world::clients::PendingClient;
 use super::world::event::SimEvent;
 use super::world::observation::{Observation, Sink};
-use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::api::error::OVERLOADED;
+use crate::api::error::outcome::{self, NO_ANSWER, NodeFacts, ReadOrWrite};
 use crate::api::stats::OpStatus;
 use crate::api::{Error, MissedWrite, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
@@ -19,7 +20,7 @@ use crate::protocol::operation::Outcome;
 use crate::protocol::transaction::Conclusion;
 use crate::types::{Entry, Key, Level, LimitError, NodeId, Time};
 
-/// The number of operations that may wait for an answer at once. It bounds memory.
+/// The number of operations that may wait for one coordinator at once. It bounds memory.
 pub const MAX_IN_FLIGHT: usize = 4_096;
 
 impl Cluster {
@@ -110,6 +111,10 @@ impl Cluster {
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
         let coordinator = choose_coordinator(&self.world, &key, is_write, level, options.via.as_deref());
+        let coordinator = coordinator.and_then(|node| match self.world.nodes.get(&node) {
+            Some(host) if host.in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight: host.in_flight }),
+            _ => Ok(node),
+        });
 
         // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
         if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
@@ -134,6 +139,9 @@ impl Cluster {
         let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.world.now, epoch };
         self.observers.observe(&self.world, Observation::Requested { id, client: &client });
         self.world.clients.open.insert(id, Box::new(client));
+        if let Some(host) = self.world.nodes.get_mut(&coordinator) {
+            host.in_flight += 1;
+        }
 
         if self.world.faults.is_paused(coordinator) {
             // The coordinator gets the request when it resumes, unless the client has given up by then.
@@ -284,6 +292,10 @@ impl Cluster {
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.world.clients.open.remove(&id) else { return };
         let took = self.world.now.since(client.started);
+        if let Some(host) = self.world.nodes.get_mut(&client.coordinator) {
+            // The host may be a later one with the same id.
+            host.in_flight = host.in_flight.saturating_sub(1);
+        }
 
         let counts = &mut self.world.clients.counts;
         match OpStatus::of(&answer) {
@@ -318,7 +330,9 @@ impl NodeFacts for CoordinatorFacts<'_> {
     }
 
     fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
-        why_silent(self.world, node, Some(self.coordinator), known)
+        let began = self.world.now.since(self.world.config.timeout);
+        let is_overloaded = known == NO_ANSWER && self.world.was_overloaded(node, began);
+        why_silent(self.world, node, Some(self.coordinator), if is_overloaded { OVERLOADED.into() } else { known })
     }
 }
 
@@ -331,9 +345,6 @@ fn choose_coordinator(
     level: Level,
     via: Option<&str>,
 ) -> Result<NodeId, Error> {
-    if world.clients.open.len() >= MAX_IN_FLIGHT {
-        return Err(Error::Busy { in_flight: world.clients.open.len() });
-    }
     if is_write {
         world.check_room()?;
     }

@@ -3,6 +3,7 @@
 //! Its methods tell a [`Sink`](observation::Sink) what happens, so the world knows nothing of checkers and records.
 //! This file has its state, and the lookups and clocks that all other files use.
 
+pub(super) mod capacity;
 pub(super) mod clients;
 pub(super) mod control_plane;
 pub(super) mod data;
@@ -31,10 +32,10 @@ use self::network::Network;
 use self::queue::EventQueue;
 use self::transport::RequestDelays;
 use super::ClusterConfig;
-use crate::api::Error;
 use crate::api::error::outcome::FLUSH_FAILED;
 use crate::api::latency::Latency;
 use crate::api::recording::Label;
+use crate::api::{Error, QueueCounts};
 use crate::node::{Now, Replica};
 use crate::protocol::agent::Agent;
 use crate::ring::topology::Topology;
@@ -74,6 +75,10 @@ pub(crate) struct World {
     pub(crate) disk_work: u64,
     /// The number of the last message that a node has sent.
     pub(crate) last_message: u64,
+    /// The fates of queued requests, without those that are still queued.
+    queue_counts: QueueCounts,
+    /// Draws the service times of requests.
+    service_rng: Rng,
     /// Draws the duration of commits.
     disk_rng: Rng,
     /// Draws the damage that power losses and bit rot do.
@@ -107,6 +112,8 @@ impl World {
             streams,
             disk_work: 0,
             last_message: 0,
+            queue_counts: QueueCounts::default(),
+            service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
             crash_rng: streams.stream("crash"),
             delays: None,

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::str::FromStr;
 
+use super::capacity_flags::CapacityFlags;
 use super::files::TRUST_HINT;
 use super::grammar::FILE_PREFIX;
 use super::{FileAccess, escape, latency};
@@ -27,6 +28,8 @@ pub struct ScriptHeader {
     pub seed: Option<u64>,
     /// `--latency`
     pub latency: Option<Latency>,
+    /// `--capacity` and the flags that go with it.
+    pub capacity: CapacityFlags,
 }
 
 /// The number of nodes of a new cluster, unless a flag or a script chooses another.
@@ -42,6 +45,8 @@ impl ScriptHeader {
             replicas: self.replicas.unwrap_or(usual.replicas),
             vnodes: self.vnodes.unwrap_or(usual.vnodes),
             latency: self.latency.unwrap_or(usual.latency),
+            capacity: self.capacity.node_capacity(),
+            resends: self.capacity.resends(),
             ..usual
         }
     }
@@ -94,12 +99,16 @@ impl ScriptHeader {
                     }
                     header.latency = Some(latency::read(value).map_err(|_| wrong())?);
                 }
+                _ if let Some(result) = header.capacity.set(name, value) => {
+                    result.map_err(|expected| format!("{} ({expected})", wrong()))?;
+                }
                 _ => {
                     let name = escape::abbreviated(name.as_bytes());
                     return Err(format!("`# with:` does not take {name}: only {ALLOWED}"));
                 }
             }
         }
+        header.capacity.validate().map_err(|problem| format!("`# with:` {problem}"))?;
         Ok(header)
     }
 }
@@ -108,7 +117,7 @@ fn number<T: FromStr + PartialOrd>(text: &str, range: RangeInclusive<T>) -> Opti
     text.parse().ok().filter(|number| range.contains(number))
 }
 
-const ALLOWED: &str = "--nodes, --replicas, --vnodes, --seed and --latency";
+const ALLOWED: &str = "--nodes, --replicas, --vnodes, --seed, --latency, and the flags of kvsim guide load";
 /// The header must lie within this many bytes of the start of a script.
 const MAX_HEADER: u64 = 16 << 10;
 

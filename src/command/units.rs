@@ -56,6 +56,14 @@ pub fn size(text: &str) -> Option<u64> {
     decimal_times(number, binary.or(decimal)?)
 }
 
+/// Parses `100MB/s` or `1Gbit/s` as bytes per second. `1Gb/s` is refused, because it usually means bits.
+pub fn bandwidth(text: &str) -> Option<u64> {
+    match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
+        Some(bits) => size(&format!("{bits}B")).map(|bits| bits / 8),
+        None => size(&format!("{}B", text.strip_suffix("B/s")?)),
+    }
+}
+
 /// Parses `90/10` as the share of the first number in the sum: 0.9.
 pub fn mix(text: &str) -> Option<f64> {
     let (first, second) = text.split_once('/')?;

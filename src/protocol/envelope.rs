@@ -86,7 +86,7 @@ impl Body {
 }
 
 /// The correlation id of a request: it tells the sender which of its activities a reply is for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum RequestId {
     /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the answers so far
     /// stop counting, as when a put takes a new version. `sent` is the coordinator's monotonic time, from which it learns

@@ -72,7 +72,8 @@ fn opening(cluster: &Cluster, place: &str) -> String {
     };
     let nodes = plural(cluster.members().len(), "node");
     let copies = plural(copies.into(), "replica");
-    format!("{nodes}, {copies}, {needs}, virtual time, seed {seed}, {place}")
+    let capacity = cluster.config().capacity.map_or(String::new(), |capacity| format!(", capacity {}", capacity.rate));
+    format!("{nodes}, {copies}, {needs}{capacity}, virtual time, seed {seed}, {place}")
 }
 
 /// Returns the first lines of the prompt.

@@ -13,6 +13,7 @@ use super::{CtrlC, Printer, verdict};
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
 use crate::api::{Backend, Error, OpenReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, text};
@@ -299,8 +300,9 @@ impl ReplayScript {
         let ClusterConfig { replicas: copies, vnodes, seed, latency, levels: Levels { read, write }, .. } = config;
         let usual = ClusterConfig::default();
         let latency = if *latency == usual.latency { String::new() } else { format!(" --latency {latency}") };
+        let capacity = CapacityFlags::of(config);
         let mut lines =
-            format!("# with: --nodes {nodes} --replicas {copies} --vnodes {vnodes} --seed {seed}{latency}\n");
+            format!("# with: --nodes {nodes} --replicas {copies} --vnodes {vnodes} --seed {seed}{latency}{capacity}\n");
         if config.levels != usual.levels {
             lines += &format!("consistency --read {} --write {}\n", read.name(), write.name());
         }

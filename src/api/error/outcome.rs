@@ -61,7 +61,7 @@ pub(crate) fn error(
         Ok(Outcome::Indeterminate(votes)) => {
             let acks = acks(votes, facts);
             let needed = votes.needed.into();
-            let missing = missing(votes, attempt, "no answer", facts);
+            let missing = missing(votes, attempt, NO_ANSWER, facts);
 
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
@@ -99,7 +99,7 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
             let Ok(Outcome::Indeterminate(votes)) = &failure.outcome else {
                 return Error::CommitUnknown { missing: Vec::new() };
             };
-            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, "no answer", facts) };
+            return Error::CommitUnknown { missing: missing(votes, ReadOrWrite::Write, NO_ANSWER, facts) };
         }
         TransactionError::Failed(failure) => *failure,
     };
@@ -108,7 +108,7 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
     let (needed, reachable, missing) = match &outcome {
         Ok(Outcome::Contended { .. }) => return Error::Contended { may_have_written: false },
         Ok(Outcome::Indeterminate(votes)) => {
-            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "no answer", facts))
+            (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, NO_ANSWER, facts))
         }
         Ok(Outcome::Failed(votes)) => {
             (votes.needed.into(), votes.acks.len(), missing(votes, ReadOrWrite::Write, "not waited for", facts))
@@ -183,7 +183,7 @@ fn missing(
 ) -> Vec<(String, Cow<'static, str>)> {
     let known = |reason| match reason {
         FailureReason::NoAnswer => default,
-        FailureReason::TimedOut => "no answer",
+        FailureReason::TimedOut => NO_ANSWER,
         FailureReason::ReadOnly => DISK_FULL,
         FailureReason::Stopped if attempt == ReadOrWrite::Read => "its disk has failed",
         FailureReason::Stopped => FLUSH_FAILED,
@@ -196,3 +196,5 @@ fn missing(
 
 /// The reason why a node whose log has failed accepts no more writes.
 pub(crate) const FLUSH_FAILED: &str = "stopped, a write to its disk failed";
+/// The reason why a replica does not count, if no more is known than that it was silent until the deadline.
+pub(crate) const NO_ANSWER: &str = "no answer";

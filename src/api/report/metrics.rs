@@ -59,6 +59,8 @@ pub struct MetricsReport {
     pub in_flight: u64,
     /// The messages between nodes, by fate.
     pub messages: MessageCounts,
+    /// The requests in the queues of all nodes, by fate; `None` if nodes have no capacity.
+    pub queues: Option<QueueCounts>,
     /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
     pub late_answers: u64,
     /// Replicas that read repair updated, before or after the answer.
@@ -75,6 +77,25 @@ pub struct MetricsReport {
     pub cache_hits: u64,
     /// Reads of values that went to the log, or found no value.
     pub cache_misses: u64,
+}
+
+/// The requests that have reached the queues of simulated nodes. `arrived` is the sum of all other fields (STAT-1).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct QueueCounts {
+    /// All requests.
+    pub arrived: u64,
+    /// Those that their node has handled.
+    pub served: u64,
+    /// Re-sends that were dropped, because the same request was queued or in service.
+    pub copies: u64,
+    /// Those that found the queue full.
+    pub overflowed: u64,
+    /// Those that were dropped because their operation was too old.
+    pub shed: u64,
+    /// Those that were queued when their node's process ended.
+    pub lost_by_kill: u64,
+    /// Those that are still queued.
+    pub queued: u64,
 }
 
 /// Acknowledged writes that were lost for one reason.

@@ -188,6 +188,8 @@ pub(super) fn aborted(world: &World, change: &ObservedChange, silent: NodeId) ->
         Error::ReceiverRecovering { label, awaited: world.labels_of(&awaited) }
     } else if world.is_recovering(silent) && world.is_believed_alive(change.leader, silent) {
         Error::ReceiverNotRestored { label }
+    } else if world.is_responsive(silent) && world.was_overloaded(silent, change.started) {
+        Error::ChangeOverloaded { label }
     } else {
         Error::ChangeAborted { label }
     }

@@ -14,7 +14,7 @@ use super::Checkers;
 use super::ack_history::MAX_FINDINGS;
 use super::rules::{shown, violation};
 use crate::api::summary::down_note;
-use crate::api::{CheckReport, MessageCounts};
+use crate::api::{CheckReport, MessageCounts, QueueCounts};
 use crate::cluster::world::World;
 use crate::protocol::hints::HintCounts;
 
@@ -146,6 +146,13 @@ impl StateCheck<'_> {
         equal(&"messages sent + duplicated", sent + duplicated, accounted, "delivered + dropped + in flight");
         let queued = world.queue.iter().chain(world.faults.waiting()).filter(|event| event.is_in_flight()).count();
         equal(&"messages in flight", in_flight, queued as u64, "queued + waiting at paused nodes");
+
+        if world.config.capacity.is_some() {
+            let QueueCounts { arrived, served, copies, overflowed, shed, lost_by_kill, queued } = world.queue_counts();
+            let accounted = served + copies + overflowed + shed + lost_by_kill + queued;
+            let sum = "served + copies + overflowed + shed + lost by kill + queued";
+            equal(&"requests that reached a queue", arrived, accounted, sum);
+        }
 
         let counts = world.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;

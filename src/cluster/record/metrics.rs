@@ -139,6 +139,7 @@ impl Metrics {
             nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
             in_flight: world.clients.counts().in_flight,
             messages: world.network.counts(),
+            queues: world.config.capacity.map(|_| world.queue_counts()),
             late_answers: self.late_answers,
             read_repairs: self.read_repairs,
             repairs: self.repairs,

@@ -15,6 +15,8 @@ pub(crate) enum SimEvent {
     ///
     /// The box costs less than moving a large envelope into the queue and out again.
     Arrive { envelope: Box<Envelope>, is_damaged: bool, number: u64 },
+    /// A node has done the work that was [charged](super::capacity) for a request, or for its reply.
+    Served { node: NodeId },
     /// The disk has finished a commit. A process of a later generation ignores it.
     Committed { node: NodeId, generation: u64 },
     /// A node's wake-up time has come.
@@ -38,6 +40,7 @@ impl SimEvent {
     pub(crate) fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Arrive { ref envelope, .. } => Some(envelope.to),
+            Self::Served { node } => Some(node),
             Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
             _ => None,
         }

@@ -5,7 +5,7 @@
 //! | partition | messages between the sides are lost, including those in flight |
 //! | drop, duplicate | a share of the messages is lost, or arrives twice |
 //! | latency | messages have another latency |
-//! | slow | a node's messages and commits take a multiple of their time |
+//! | slow | a node's messages, commits and [requests](super::capacity) take a multiple of their time |
 //! | skew | a node's clock is wrong; it issues versions and expires values by that clock |
 //! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
 //! | scheduled kill | a node dies when a ring change reaches a stage |
@@ -113,10 +113,15 @@ impl Faults {
         }
     }
 
+    /// Returns the factor by which a node is slower.
+    pub(crate) fn slowness(&self, node: NodeId) -> f64 {
+        self.slow.get(&node).copied().unwrap_or(1.0)
+    }
+
     /// Returns the factor by which a node's commits are slower.
     pub(crate) fn disk_slowness(&self, node: NodeId) -> f64 {
         let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
-        self.slow.get(&node).map_or(disk, |factor| factor * disk)
+        self.slowness(node) * disk
     }
 
     pub(crate) fn is_paused(&self, node: NodeId) -> bool {

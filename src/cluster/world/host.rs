@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::capacity::RequestQueue;
 use super::queue::EventId;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
@@ -31,6 +32,10 @@ pub(crate) struct Host {
     pub(crate) is_retiring: bool,
     /// The end of the last commit that began while its disk was slow.
     pub(crate) slow_until: Time,
+    /// The requests that wait for its process, if nodes have a capacity.
+    pub(crate) queue: RequestQueue,
+    /// The number of clients that wait for it as their coordinator.
+    pub(crate) in_flight: usize,
 }
 
 /// A running node, and the simulator's notes about it. Dropped when the node is killed.

@@ -250,6 +250,7 @@ impl World {
             self.faults.last_disruption = self.now;
             sink.observe(self, Observation::ProcessEnded { node: id, hints: &process.node.end() });
         }
+        self.empty_queue(id, sink);
     }
 
     /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside during recovery.

@@ -130,6 +130,8 @@ pub(crate) enum LossCause {
     TooLong,
     /// Its receiver was paused, and has died or has no room for it.
     Unread,
+    /// The [queue](super::capacity) of its receiver has dropped it.
+    Queue,
 }
 
 /// The way in which a node dies.

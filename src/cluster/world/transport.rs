@@ -136,8 +136,9 @@ impl World {
         self.last_message += 1;
         let number = self.last_message;
         sink.observe(self, Observation::Sent { envelope: &envelope, number });
+        let leaves = self.now.plus(self.departure_delay(&envelope));
         if !envelope.travels() {
-            self.queue.schedule(self.now, SimEvent::Arrive { envelope, is_damaged: false, number });
+            self.queue.schedule(leaves, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
         }
 
@@ -178,17 +179,18 @@ impl World {
         if let Some(delay) = again {
             sink.observe(self, Observation::Duplicated(&envelope));
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };
-            self.queue.schedule(self.now.plus(delay), duplicate);
+            self.queue.schedule(leaves.plus(delay), duplicate);
         }
 
         let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
-        let Some(delay) = self.spring_trap(&envelope, delay, number, sink) else {
+        let Some(delay) = self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) else {
             return self.lose_message(&envelope, number, LossCause::Dropped, sink);
         };
         self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }
 
-    /// Gives a message to its receiver. Returns false, and drops the message, if the receiver is down.
+    /// Gives a message to its receiver. Returns false if it has to wait in a queue, or is lost because the receiver is
+    /// down.
     pub(crate) fn deliver(
         &mut self,
         envelope: Box<Envelope>,
@@ -200,20 +202,28 @@ impl World {
         if envelope.travels() {
             self.network.arrived(!self.is_down(id));
         }
-        let Some(process) = self.process(id) else {
+        if self.is_down(id) {
             sink.observe(self, Observation::Lost { envelope: &envelope, number, cause: LossCause::Dropped });
             return false;
-        };
+        }
+        let Some(envelope) = self.enqueue(envelope, number, sink) else { return false };
+        self.receive(*envelope, is_damaged, number, sink);
+        true
+    }
 
+    /// Lets a node that is up handle a message.
+    #[inline]
+    pub(super) fn receive(&mut self, envelope: Envelope, is_damaged: bool, number: u64, sink: &mut impl Sink) {
+        let id = envelope.to;
+        let Some(process) = self.process(id) else { return };
         let is_trusted = !process.node.distrusts(&envelope);
         if let Some(version) = envelope.body.version() {
             self.newest = self.newest.max(version);
         }
 
         sink.observe(self, Observation::Receiving { envelope: &envelope, number, is_damaged, is_trusted });
-        self.step_node(id, |node, now| node.receive(now, *envelope));
+        self.step_node(id, |node, now| node.receive(now, envelope));
         sink.observe(self, Observation::Received(id));
-        true
     }
 
     /// Loses a message that the network has already accepted.

@@ -72,8 +72,14 @@ impl<B: Backend> PutWindow<B> {
         }
 
         // Other backends have the answer when they return from `start`.
-        let overlaps = self.acknowledged >= SEQUENTIAL_PUTS && backend.simulator().is_ok();
-        let max_puts = if overlaps { MAX_PUTS } else { 1 };
+        let max_puts = if self.acknowledged >= SEQUENTIAL_PUTS
+            && let Ok(simulator) = backend.simulator()
+        {
+            let affordable = MAX_QUEUED.0 / simulator.request_cost(key.len() + value.len()).0.max(1);
+            (affordable as usize).clamp(1, MAX_PUTS)
+        } else {
+            1
+        };
         while self.in_flight.len() >= max_puts || self.bytes >= MAX_BYTES {
             self.wait_for_oldest(backend)?;
         }
@@ -123,5 +129,7 @@ fn virtual_time(backend: &mut impl Backend) -> Option<Time> {
 const SEQUENTIAL_PUTS: u64 = 10_000;
 /// Enough for many records in each commit. More would no longer fit into the processor's cache.
 const MAX_PUTS: usize = 128;
+/// The work that the puts may queue at a node. With much more, they would time out.
+const MAX_QUEUED: Time = Time(50_000);
 /// It bounds the memory for large values.
 const MAX_BYTES: usize = 1 << 20;

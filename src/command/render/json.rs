@@ -436,7 +436,7 @@ fn metrics(report: &MetricsReport) -> Value {
     let MetricsReport { messages, repairs, hints, lost_to_skew, lost_to_conflict, .. } = report;
     let ended = HintOutcome::ALL.iter().map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(*outcome)));
     let hints = merge([json!({ "created": hints.created }), ended.collect(), json!({ "pending": hints.pending })]);
-    json!({
+    let always = json!({
         "operations": report.operations, "nodes": report.nodes, "in_flight": report.in_flight,
         "messages": {
             "sent": messages.sent, "duplicated": messages.duplicated, "delivered": messages.delivered,
@@ -449,7 +449,8 @@ fn metrics(report: &MetricsReport) -> Value {
         "lost_to_skew": lost_to_skew.count, "skewed": list(&lost_to_skew.newest, lost_write),
         "lost_to_conflict": lost_to_conflict.count, "conflicts": list(&lost_to_conflict.newest, lost_write),
         "cache_hits": report.cache_hits, "cache_misses": report.cache_misses,
-    })
+    });
+    merge([always, optional("queues", report.queues)])
 }
 
 fn node_counters(node: &NodeCounters) -> Value {

@@ -2,8 +2,8 @@
 
 use super::TextWriter;
 use crate::api::{
-    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, ReadReport,
-    Stall, WriteSummary,
+    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, QueueCounts,
+    ReadReport, Stall, WriteSummary,
 };
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
@@ -44,6 +44,9 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     let in_flight = grouped(messages.in_flight);
     let twice = if messages.duplicated > 0 { grouped(messages.duplicated) + " duplicated, " } else { String::new() };
     out.line(&format!("{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} in flight"));
+    if let Some(queues) = &report.queues {
+        out.line(&queue_fates(queues));
+    }
     if report.late_answers > 0 {
         let answers = counted(report.late_answers, "late answer");
         out.line(&format!("{answers} dropped: the requesting process had exited"));
@@ -69,6 +72,24 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
     losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
     out.dim("latency of successful operations at the coordinator, in virtual time");
+}
+
+/// Returns a line such as `9 requests in queues: 7 served, 2 shed, 0 waiting`.
+fn queue_fates(counts: &QueueCounts) -> String {
+    let drops = [
+        (counts.copies, "re-sends dropped"),
+        (counts.overflowed, "dropped by a full queue"),
+        (counts.shed, "shed"),
+        (counts.lost_by_kill, "lost with their node"),
+    ];
+    let drops =
+        drops.iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("{} {fate}, ", grouped(*count)));
+    let (served, waiting) = (grouped(counts.served), grouped(counts.queued));
+    format!(
+        "{} in queues: {served} served, {}{waiting} waiting",
+        counted(counts.arrived, "request"),
+        String::from_iter(drops)
+    )
 }
 
 /// Returns a line such as `5 hints: 3 delivered, 1 expired, 1 pending`.

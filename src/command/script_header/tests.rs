@@ -17,10 +17,23 @@ fn header_sets_cluster_options() {
         ("--nodes many", "value: --nodes many"),
         ("--replicas 0", "value: --replicas 0"),
         ("--latency soon", "value: --latency soon"),
+        ("--capacity 0", "value: --capacity 0 (expected requests per second, from 1 to 1M)"),
+        ("--shed 1s", "--shed requires --capacity"),
         ("--nodes", "value: --nodes"),
     ] {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
     assert_eq!(ScriptHeader::from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ScriptHeader::default()));
+}
+
+/// A saved script has to repeat its session.
+#[test]
+fn capacity_flags_survive_a_script() {
+    let flags = " --capacity 1500 --service exp --bandwidth 2000B/s --miss-cost 2ms --queue 7 --shed 900ms --hedge off \
+                 --resend-budget 7%";
+    for flags in [flags, " --hedge 2ms --resend-budget off", ""] {
+        let config = ScriptHeader::read(flags, &FileAccess::Any).unwrap().into_config(1);
+        assert_eq!(CapacityFlags::of(&config).to_string(), flags);
+    }
 }

@@ -339,14 +339,10 @@ pub fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
     })
 }
 
-/// Returns bytes per second. `1Gb/s` is refused, because it usually means bits.
+/// Returns bytes per second.
 pub fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
-    let rate = |text: &str| match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
-        Some(bits) => units::size(&format!("{bits}B")).map(|bits| bits / 8),
-        None => units::size(&format!("{}B", text.strip_suffix("B/s")?)),
-    };
-    let given =
-        query.value("--bandwidth", "a rate above 0 (100MB/s, 1Gbit/s)", |text| rate(text).filter(|rate| *rate > 0))?;
+    let rate = |text: &str| units::bandwidth(text).filter(|rate| *rate > 0);
+    let given = query.value("--bandwidth", "a rate above 0 (100MB/s, 1Gbit/s)", rate)?;
     Ok(given.unwrap_or(100_000_000))
 }
 

@@ -9,7 +9,8 @@
 //! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 //! An update is not judged once it has waited for another, or needed a second ballot: that uses up its time.
-//! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`].
+//! Nor is a read, if it does not ask further replicas within [`MAX_HEDGE`]. A replica that was overloaded during the
+//! operation does not count.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +74,7 @@ impl Checkers {
         let is_usable = |node: &&NodeId| {
             impairments.reachable_since(world, coordinator, **node, answer) < reachable_by
                 && impairments.willing_since(**node, answer) < started
+                && !world.was_overloaded(**node, started)
         };
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= asked(answer.level, &set);
         let able_since = impairments

@@ -132,6 +132,7 @@ impl Checkers {
         };
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;
+        let is_calm = is_calm && !world.was_overloaded(silent, started);
         if is_calm && has_peers && was_sound(silent) && was_sound(leader) && world.config.latency == Latency::NETWORK {
             let finding = Finding::new(
                 "AV-2",

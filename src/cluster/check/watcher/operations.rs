@@ -563,6 +563,7 @@ fn is_all_well(world: &World, client: &PendingClient) -> bool {
         && config.latency == Latency::NETWORK
         && !config.rare_branches
         && !config.asks_all_once
+        && config.capacity.is_none()
         && config.resends.hedge == Some(WIDEN_AFTER)
         && world.topology.epoch() == client.epoch
         && world.topology.stage().is_none()

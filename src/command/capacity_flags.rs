@@ -1,0 +1,201 @@
+//! The flags that make simulated nodes busy, and those for a coordinator's extra requests. The command line and a script's
+//! `# with:` line both take them.
+
+use std::fmt;
+
+use super::numbers::duration_literal;
+use super::units;
+use crate::api::ResendOptions;
+use crate::cluster::{Capacity, ClusterConfig, ServiceTime};
+use crate::types::Time;
+
+/// The values that were given.
+#[derive(clap::Args, Clone, Copy, PartialEq, Debug, Default)]
+#[command(next_help_heading = "Busy nodes (kvsim guide load)")]
+pub struct CapacityFlags {
+    /// Requests that each simulated node serves per second; the others wait in its queue [default: no limit]
+    #[arg(long, value_name = "N", global = true, value_parser = rate)]
+    pub capacity: Option<u64>,
+
+    /// With --capacity: every request takes the same time (fixed), or a random one (exp) [default: fixed]
+    #[arg(long, value_name = "fixed|exp", global = true, value_parser = service)]
+    service: Option<ServiceTime>,
+
+    /// With --capacity: bytes that a node receives and sends per second, such as 100MB/s [default: no limit]
+    #[arg(long, value_name = "RATE", global = true, value_parser = bandwidth)]
+    bandwidth: Option<u64>,
+
+    /// With --capacity: the extra time of a read that misses the cache [default: 0ms]
+    #[arg(long, value_name = "D", global = true, value_parser = miss_cost)]
+    miss_cost: Option<Time>,
+
+    /// With --capacity: requests that can wait at a node; further ones are dropped [default: 10000]
+    #[arg(long, value_name = "N", global = true, value_parser = queue)]
+    queue: Option<usize>,
+
+    /// With --capacity: drop queued requests whose operation began longer ago than this [default: off]
+    #[arg(long, value_name = "D|off", global = true, value_parser = delay)]
+    shed: Option<OrOff<Time>>,
+
+    /// A read asks further replicas after this time [default: 10ms]
+    #[arg(long, value_name = "D|off", global = true, value_parser = delay)]
+    hedge: Option<OrOff<Time>>,
+
+    /// Re-sends and hedged reads that a busy replica may get, as a share of its requests; off is no limit [default: 10%]
+    #[arg(long, value_name = "P%|off", global = true, value_parser = share)]
+    resend_budget: Option<OrOff<f64>>,
+}
+
+/// A value, or `None` for the word `off`.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct OrOff<T>(Option<T>);
+
+impl CapacityFlags {
+    /// Returns the flags that make `config`. Those that have their default are left out.
+    pub fn of(config: &ClusterConfig) -> CapacityFlags {
+        fn unless_usual<T: PartialEq>(value: T, usual: T) -> Option<T> {
+            (value != usual).then_some(value)
+        }
+        let usual = Capacity::new(1);
+        let capacity = config.capacity.unwrap_or(usual);
+        CapacityFlags {
+            capacity: config.capacity.map(|capacity| capacity.rate),
+            service: unless_usual(capacity.service, usual.service),
+            bandwidth: capacity.bandwidth,
+            miss_cost: unless_usual(capacity.miss_cost, usual.miss_cost),
+            queue: unless_usual(capacity.queue, usual.queue),
+            shed: unless_usual(capacity.shed, usual.shed).map(OrOff),
+            hedge: unless_usual(config.resends.hedge, ResendOptions::default().hedge).map(OrOff),
+            resend_budget: unless_usual(config.resends.budget, ResendOptions::default().budget).map(OrOff),
+        }
+    }
+
+    /// Sets the flag `name`. Returns `None` if it is none of these, and an error that names the range for a wrong value.
+    pub fn set(&mut self, name: &str, text: &str) -> Option<Result<(), &'static str>> {
+        Some(match name {
+            "--capacity" => rate(text).map(|value| self.capacity = Some(value)),
+            "--service" => service(text).map(|value| self.service = Some(value)),
+            "--bandwidth" => bandwidth(text).map(|value| self.bandwidth = Some(value)),
+            "--miss-cost" => miss_cost(text).map(|value| self.miss_cost = Some(value)),
+            "--queue" => queue(text).map(|value| self.queue = Some(value)),
+            "--shed" => delay(text).map(|value| self.shed = Some(value)),
+            "--hedge" => delay(text).map(|value| self.hedge = Some(value)),
+            "--resend-budget" => share(text).map(|value| self.resend_budget = Some(value)),
+            _ => return None,
+        })
+    }
+
+    /// Takes the flags that were not given from `other`.
+    pub fn or(self, other: CapacityFlags) -> CapacityFlags {
+        CapacityFlags {
+            capacity: self.capacity.or(other.capacity),
+            service: self.service.or(other.service),
+            bandwidth: self.bandwidth.or(other.bandwidth),
+            miss_cost: self.miss_cost.or(other.miss_cost),
+            queue: self.queue.or(other.queue),
+            shed: self.shed.or(other.shed),
+            hedge: self.hedge.or(other.hedge),
+            resend_budget: self.resend_budget.or(other.resend_budget),
+        }
+    }
+
+    /// Returns an error for a flag that would have no effect.
+    pub fn validate(&self) -> Result<(), String> {
+        let of_queue = CapacityFlags { hedge: None, resend_budget: None, ..*self };
+        match of_queue.to_string().split_whitespace().next() {
+            Some(flag) if self.capacity.is_none() => {
+                Err(format!("{flag} requires --capacity, such as --capacity 1000"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the capacity of each node; `None` if nodes never get busy.
+    pub fn node_capacity(&self) -> Option<Capacity> {
+        let usual = Capacity::new(self.capacity?);
+        Some(Capacity {
+            service: self.service.unwrap_or(usual.service),
+            bandwidth: self.bandwidth,
+            miss_cost: self.miss_cost.unwrap_or(usual.miss_cost),
+            queue: self.queue.unwrap_or(usual.queue),
+            shed: self.shed.and_then(|shed| shed.0),
+            ..usual
+        })
+    }
+
+    /// Returns the settings of hedged reads and re-sends.
+    pub fn resends(&self) -> ResendOptions {
+        let usual = ResendOptions::default();
+        ResendOptions {
+            hedge: self.hedge.map_or(usual.hedge, |hedge| hedge.0),
+            budget: self.resend_budget.map_or(usual.budget, |budget| budget.0),
+        }
+    }
+}
+
+/// Writes the given flags as they can be typed, each with a space in front.
+impl fmt::Display for CapacityFlags {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let off = || "off".to_owned();
+        let delay = |OrOff(delay): OrOff<Time>| delay.map_or_else(off, duration_literal);
+        // Rounding turns 7.000000000000001 into 7.
+        let percent = |share: f64| format!("{}%", (share * 1e12).round() / 1e10);
+        let flags = [
+            ("capacity", self.capacity.map(|rate| rate.to_string())),
+            ("service", self.service.map(|service| service.name().to_owned())),
+            ("bandwidth", self.bandwidth.map(|bytes| format!("{bytes}B/s"))),
+            ("miss-cost", self.miss_cost.map(duration_literal)),
+            ("queue", self.queue.map(|places| places.to_string())),
+            ("shed", self.shed.map(delay)),
+            ("hedge", self.hedge.map(delay)),
+            ("resend-budget", self.resend_budget.map(|OrOff(share)| share.map_or_else(off, percent))),
+        ];
+        for (name, value) in flags {
+            if let Some(value) = value {
+                write!(f, " --{name} {value}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn rate(text: &str) -> Result<u64, &'static str> {
+    up_to_a_million(text).ok_or("expected requests per second, from 1 to 1M")
+}
+
+fn queue(text: &str) -> Result<usize, &'static str> {
+    up_to_a_million(text).map(|places| places as usize).ok_or("expected a number of requests, from 1 to 1M")
+}
+
+/// A request takes at least the microsecond in which virtual time counts, and a full queue must fit into memory.
+fn up_to_a_million(text: &str) -> Option<u64> {
+    units::count(text).or(units::whole_number(text)).filter(|number| (1..=1_000_000).contains(number))
+}
+
+fn service(text: &str) -> Result<ServiceTime, &'static str> {
+    ServiceTime::ALL.into_iter().find(|service| service.name() == text).ok_or("expected fixed or exp")
+}
+
+fn bandwidth(text: &str) -> Result<u64, &'static str> {
+    units::bandwidth(text).filter(|rate| *rate >= 1_000).ok_or("expected a rate of at least 1KB/s (100MB/s, 1Gbit/s)")
+}
+
+fn miss_cost(text: &str) -> Result<Time, &'static str> {
+    units::duration(text).filter(|cost| *cost <= Time::SECOND).ok_or("expected a duration from 0ms to 1s (100us, 5ms)")
+}
+
+fn delay(text: &str) -> Result<OrOff<Time>, &'static str> {
+    let delay = units::duration(text).filter(|delay| (Time(1)..=MAX_DELAY).contains(delay));
+    or_off(text, delay).ok_or("expected a duration from 1us to 1h (10ms, 1s), or off")
+}
+
+fn share(text: &str) -> Result<OrOff<f64>, &'static str> {
+    or_off(text, units::percent(text).map(|percent| percent / 100.0)).ok_or("expected 0% to 100%, or off")
+}
+
+fn or_off<T>(text: &str, value: Option<T>) -> Option<OrOff<T>> {
+    (text == "off" || value.is_some()).then_some(OrOff(value))
+}
+
+/// The longest timeout of an operation.
+const MAX_DELAY: Time = Time(3_600 * Time::SECOND.0);
