@@ -290,7 +290,7 @@ impl RingChange {
             run.send_again(sent, true);
             return;
         };
-        run.silent.remove(&from);
+        run.on_progress(from);
 
         match (reply, sent.stream, &mut self.machine) {
             // This answers the fence that was sent in place of the request. The request itself is still to be served.

@@ -268,6 +268,14 @@ impl ChangeRun {
         timed_out
     }
 
+    /// Notes that a node has served a request. Its other requests may wait behind that one, so their timeouts begin anew.
+    pub fn on_progress(&mut self, node: NodeId) {
+        self.silent.remove(&node);
+        for sent in self.inflight.values_mut().filter(|sent| sent.to == node) {
+            sent.first_sent = sent.first_sent.max(self.now);
+        }
+    }
+
     /// Records an answer to a fence. Ignores other replies.
     pub fn on_fenced(&mut self, from: NodeId, reply: Reply) {
         if let Reply::Fenced { epoch, condition } = reply
