@@ -2,9 +2,11 @@
 //!
 //! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
 
+mod clients;
 mod faults;
 mod metrics;
 
+pub use clients::*;
 pub use faults::*;
 pub use metrics::*;
 

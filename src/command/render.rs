@@ -1,6 +1,7 @@
 //! Turns responses into bytes: text for people, JSON for programs. Nothing here writes to a stream.
 
 mod axis;
+mod clients;
 mod explain;
 mod faults;
 mod findings;

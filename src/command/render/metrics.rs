@@ -1,9 +1,9 @@
-//! `metrics` and the report of simulated clients: operations by kind, their latencies, and writes that were lost.
+//! `metrics`: operations by kind, their latencies, and writes that were lost.
 
 use super::TextWriter;
 use crate::api::{
-    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, QueueCounts,
-    ReadReport, Stall, WriteSummary,
+    LossesReport, LostWrite, MetricsReport, NodeCounters, NodeMetrics, OperationMetrics, QueueCounts, ReadReport,
+    WriteSummary,
 };
 use crate::command::escape;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock, share, timespan};
@@ -166,35 +166,7 @@ fn written(write: &WriteSummary, value: impl FnOnce(String) -> String, deletion:
     }
 }
 
-pub(super) fn clients_ended(out: &mut TextWriter, report: &ClientsReport) {
-    let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
-    let ok = grouped(sum(|op| op.ok));
-    let failed = grouped(sum(|op| op.failed));
-    let unknown = grouped(sum(|op| op.indeterminate));
-    let clients = counted(report.clients as u64, "client");
-    out.lead(&format!("{clients} ended: {ok} ok, {failed} failed, {unknown} indeterminate"));
-    by_kind(out, &report.operations);
-
-    if let Some(Stall { requests, threshold, waited }) = report.stall {
-        let requests = counted(requests, "request");
-        let threshold = timespan(threshold);
-        // The clients run side by side, so their time is the duration once for each of them.
-        let share = share(waited.0, report.took.0.saturating_mul(report.clients as u64));
-        out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
-    }
-    match report.stale {
-        Some(0) => out.dim("no stale reads"),
-        Some(stale) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
-        None => {}
-    }
-
-    let per_second = sum(|op| op.ok).saturating_mul(1_000_000) / report.took.0.max(1);
-    let rate = counted(per_second, "operation");
-    let took = out.base.timespan(report.took);
-    out.dim(&format!("{rate} per second for {took}; latency at the client"));
-}
-
-fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
+pub(super) fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
     let header = ["op", "ok", "failed", "indeterminate", "mean", "p50", "p95", "p99", "max"];
     out.table(header, 1, operations.iter().map(row));
 }

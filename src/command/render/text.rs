@@ -2,13 +2,13 @@
 
 use super::writer::TEXT_WIDTH;
 use super::{
-    TextStyle, TextWriter, TimeBase, explain, faults, findings, group_by_key, membership, metrics, nodes, ring,
-    ring_change, show, transaction, verdict,
+    TextStyle, TextWriter, TimeBase, clients, explain, faults, findings, group_by_key, membership, metrics, nodes,
+    ring, ring_change, show, transaction, verdict,
 };
-use crate::api::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
+use crate::api::{CheckReport, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
-use crate::command::numbers::{bytes, clock, counted, grouped, percent, precise_clock};
+use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
@@ -88,8 +88,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&virtual_time(*now));
         }
         Response::WentBack { undone, unlogged, now } => went_back(out, undone, *unlogged, *now),
-        Response::ClientsStarted { options, until } => clients_started(out, options, *until),
-        Response::ClientsEnded(report) => metrics::clients_ended(out, report),
+        Response::ClientsStarted { options, until } => clients::started(out, options, *until),
+        Response::ClientsEnded(report) => clients::ended(out, report),
         Response::Clock { now, event_hash } => {
             out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
         }
@@ -296,17 +296,6 @@ fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>
 
 fn restarted(out: &mut TextWriter, node: &str, records: u64) {
     out.lead(&format!("{node} is up: {} recovered from its log", counted(records, "record")));
-}
-
-fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let clients = counted(options.clients as u64, "client");
-    let reads = percent(options.reads);
-    let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
-    let end = match out.base {
-        TimeBase::Virtual => format!("until virtual time {}", clock(until)),
-        TimeBase::Wall => format!("for {}", out.base.timespan(until)),
-    };
-    out.line(&format!("{clients} started: {reads} reads{level}, {end}"));
 }
 
 fn went_back(out: &mut TextWriter, undone: &[String], unlogged: usize, now: Time) {
