@@ -16,12 +16,15 @@ pub(crate) enum OpStatus {
 
 impl OpStatus {
     pub(crate) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
-        match answer {
-            Ok(_) => OpStatus::Ok,
-            Err(Error::ReplicaDisks { .. }) => OpStatus::Indeterminate,
-            Err(error) if error.code() == ErrorCode::Timeout => OpStatus::Indeterminate,
-            Err(Error::Relayed(diagnostic)) if diagnostic.is_indeterminate => OpStatus::Indeterminate,
-            Err(_) => OpStatus::Failed,
+        answer.as_ref().err().map_or(OpStatus::Ok, OpStatus::of_error)
+    }
+
+    pub(crate) fn of_error(error: &Error) -> OpStatus {
+        match error {
+            Error::ReplicaDisks { .. } => OpStatus::Indeterminate,
+            _ if error.code() == ErrorCode::Timeout => OpStatus::Indeterminate,
+            Error::Relayed(diagnostic) if diagnostic.is_indeterminate => OpStatus::Indeterminate,
+            _ => OpStatus::Failed,
         }
     }
 

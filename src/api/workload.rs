@@ -1,27 +1,36 @@
-//! The workload of `clients`, which is the same on every backend: its requests, and the report on their answers.
+//! The workload of `clients`, which is the same on every backend: its requests, their retries, and the report.
 //!
-//! Clients use the keys `client:0` to `client:999`, and every write has a new value. So each key of their history can
-//! be judged by the fast check for unique values.
+//! A driver asks for a [request](Workload::begin), sends an [attempt](Workload::attempt), and passes on its
+//! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the run.
 //!
-//! Latencies are reported as measured; a request that timed out counts with the time that its client waited. A waiting
-//! client sends nothing, so a long pause is only one slow request among thousands (coordinated omission). The report
-//! therefore lists such requests separately, as a [`Stall`].
+//! Clients use the keys `client:0`, `client:1` and so on, and every attempt to write has a new value. So each key of
+//! their history can be judged by the fast check for unique values.
+//!
+//! A latency runs from the start of a request to its end, over all attempts. No sample is invented. In a closed loop a
+//! request that timed out counts with the time that its client waited. A waiting client sends nothing, so a long pause is
+//! only one slow request among thousands (coordinated omission). The report therefore lists such requests separately, as
+//! a [`Stall`]. An open loop has no such gap, and there only successes have a latency.
 
+mod keys;
+#[cfg(test)]
+mod tests;
+mod timeline;
+
+pub(crate) use timeline::FaultLog;
+
+use self::keys::KeyChooser;
+use self::timeline::Timeline;
 use super::error::Error;
-use super::report::{ClientsOptions, ClientsReport, Stall};
+use super::report::{ClientsOptions, ClientsReport, Load, NodeUtilisation, OpReport, Stall, Ycsb};
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
-use crate::types::Time;
 use crate::types::rng::Rng;
+use crate::types::{LimitError, Time};
 
 /// The largest number of clients.
 pub const MAX_CLIENTS: usize = 1_000;
-/// The number of keys that they share.
-const KEYS: u64 = 1_000;
-/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
-const STALL_FACTOR: u64 = 10;
-/// The lowest threshold of a stall. It is well above a read that has to ask another replica.
-const MIN_STALL: Time = Time(100_000);
+/// The most requests per second. A simulation of so many runs in about real time.
+pub(crate) const MAX_RATE: usize = 100_000;
 
 /// One run of clients.
 #[derive(Debug)]
@@ -29,54 +38,234 @@ pub(crate) struct Workload {
     pub(crate) options: ClientsOptions,
     /// The time of its start. It keeps the values of this run apart from those of other runs.
     pub(crate) started: Time,
+    is_stopped: bool,
+    /// The time of the last arrival of an open loop, in microseconds.
+    last_arrival_us: f64,
+    keys: KeyChooser,
     writes_begun: u64,
+    retry_tokens: f64,
     reads: OpStats,
     writes: OpStats,
+    empty_reads: u64,
+    unsent: u64,
+    timeline: Timeline,
+}
+
+/// A request that has not ended.
+#[derive(Debug)]
+pub(crate) struct WorkloadRequest {
+    key: u64,
+    is_write: bool,
+    /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
+    reads_next: bool,
+    arrived: Time,
+    retries: usize,
+    /// True if one of its attempts may have had an effect.
+    is_indeterminate: bool,
 }
 
 impl Workload {
-    /// Returns E401 for no clients, or for more than [`MAX_CLIENTS`].
-    pub(crate) fn check(options: ClientsOptions) -> Result<(), Error> {
-        if (1..=MAX_CLIENTS).contains(&options.clients) {
-            return Ok(());
+    /// Returns E401 for a setting out of range, and E131 for values above `max_value` bytes.
+    pub(crate) fn check(options: ClientsOptions, max_value: usize) -> Result<(), Error> {
+        let check = |setting, given: u64, least: usize, most: usize| {
+            let given = usize::try_from(given).unwrap_or(usize::MAX);
+            if (least..=most).contains(&given) { Ok(()) } else { Err(Error::Setting { setting, given, least, most }) }
+        };
+        if options.value_size > max_value {
+            return Err(LimitError::Value { len: options.value_size, max: max_value }.into());
         }
-        Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS })
+        match options.load {
+            Load::Clients(clients) => check("clients", clients as u64, 1, MAX_CLIENTS)?,
+            Load::Rate(rate) => {
+                check("--rate", rate as u64, 1, MAX_RATE)?;
+                check(
+                    "--rate with this --value-size",
+                    rate as u64,
+                    1,
+                    MAX_BYTES_PER_SECOND / options.value_size.max(1),
+                )?;
+            }
+        }
+        check("--keys", options.keys, 1, MAX_KEYS)?;
+        check("--retries", options.retries as u64, 0, MAX_RETRIES)?;
+        check("--backoff in ms", options.backoff.0.div_ceil(1_000), 0, (MAX_BACKOFF.0 / 1_000) as usize)?;
+        let intervals = options.every.map_or(1, |every| options.duration.0.div_ceil(every.0.max(1)));
+        check("--for divided by --every", intervals, 1, MAX_INTERVALS)
     }
 
     pub(crate) fn new(options: ClientsOptions, started: Time) -> Workload {
-        Workload { options, started, writes_begun: 0, reads: OpStats::default(), writes: OpStats::default() }
+        Workload {
+            options,
+            started,
+            is_stopped: false,
+            last_arrival_us: 0.0,
+            keys: KeyChooser::new(&options),
+            writes_begun: 0,
+            retry_tokens: MAX_RETRY_TOKENS,
+            reads: OpStats::default(),
+            writes: OpStats::default(),
+            empty_reads: 0,
+            unsent: 0,
+            timeline: Timeline::new(options.duration, options.every),
+        }
     }
 
-    /// Draws the key and the action of the next request.
-    pub(crate) fn draw(&mut self, rng: &mut Rng) -> (String, KeyAction) {
-        let key = format!("client:{}", rng.below(KEYS));
-        if rng.unit() < self.options.reads {
+    /// Lets no further request and no retry begin.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopped = true;
+    }
+
+    /// Returns true if no request begins at this time or later.
+    pub(crate) fn is_over(&self, at: Time) -> bool {
+        self.is_stopped || at >= self.options.duration || self.keys.is_loaded()
+    }
+
+    /// Draws the time of the next request of an open loop, or the end of the run if that comes first.
+    pub(crate) fn next_arrival(&mut self, rate: usize, rng: &mut Rng) -> Time {
+        self.last_arrival_us += rng.exponential() * Time::SECOND.0 as f64 / rate as f64;
+        Time(self.last_arrival_us as u64).min(self.options.duration)
+    }
+
+    /// Draws a request that has `arrived` at this time.
+    pub(crate) fn begin(&mut self, arrived: Time, rng: &mut Rng) -> WorkloadRequest {
+        self.timeline.on_arrival(arrived);
+        let existing = self.keys.existing(rng);
+        let is_write = rng.unit() >= self.options.reads;
+        let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
+        let key = if is_insert { self.keys.next_new() } else { existing };
+        let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
+        WorkloadRequest { key, is_write, reads_next, arrived, retries: 0, is_indeterminate: false }
+    }
+
+    /// Returns the key and the action of a request's next attempt.
+    pub(crate) fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
+        self.timeline.on_attempt();
+        let key = format!("client:{}", request.key);
+        if request.reads_next {
             return (key, KeyAction::Get);
         }
         self.writes_begun += 1;
-        (key, KeyAction::Put(format!("{}.{}", self.started.0, self.writes_begun).as_bytes().into()))
+        let mut value = format!("{}.{}", self.started.0, self.writes_begun).into_bytes();
+        value.resize(value.len().max(self.options.value_size), b'.');
+        (key, KeyAction::Put(value.into()))
     }
 
-    /// Counts an answer for which its client has waited this long.
-    pub(crate) fn count<T>(&mut self, is_read: bool, answer: &Result<T, Error>, took: Time) {
-        let status = OpStatus::of(answer);
-        let stats = if is_read { &mut self.reads } else { &mut self.writes };
-        stats.ended(status, (status != OpStatus::Failed).then_some(took));
+    /// Takes the answer to an attempt, which its client has at the time `now`. Unless the request has ended, returns it
+    /// with the time to wait before its next attempt.
+    pub(crate) fn on_answer(
+        &mut self,
+        mut request: WorkloadRequest,
+        answer: Result<&OpReport, &Error>,
+        now: Time,
+        rng: &mut Rng,
+    ) -> Option<(WorkloadRequest, Time)> {
+        let error = match answer {
+            Ok(_) if request.is_write && request.reads_next => {
+                return Some((WorkloadRequest { reads_next: false, ..request }, Time(0)));
+            }
+            Ok(report) => {
+                self.empty_reads += u64::from(matches!(report, OpReport::Read(read) if read.value.is_none()));
+                self.retry_tokens = MAX_RETRY_TOKENS.min(self.retry_tokens + self.options.retry_budget.unwrap_or(0.0));
+                if request.is_write {
+                    self.keys.on_written(request.key);
+                }
+                self.end(&request, OpStatus::Ok, now);
+                return None;
+            }
+            Err(error) => error,
+        };
+
+        request.is_indeterminate |= OpStatus::of_error(error) == OpStatus::Indeterminate;
+        if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
+            // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
+            let limit = self
+                .options
+                .backoff
+                .0
+                .saturating_mul(1_u64 << request.retries.min(u32::BITS as usize))
+                .min(MAX_BACKOFF.0);
+            request.retries += 1;
+            return Some((request, Time(rng.below(limit))));
+        }
+        self.end(&request, if request.is_indeterminate { OpStatus::Indeterminate } else { OpStatus::Failed }, now);
+        None
     }
 
-    /// Returns the report of a run that `took` this long.
-    pub(crate) fn report(&self, took: Time, stale: Option<u64>) -> ClientsReport {
+    /// Fails a request that could not be sent in time.
+    pub(crate) fn on_unsent(&mut self, request: &WorkloadRequest, now: Time) {
+        self.unsent += 1;
+        self.end(request, OpStatus::Failed, now);
+    }
+
+    fn take_retry_token(&mut self) -> bool {
+        if self.options.retry_budget.is_none() {
+            return true;
+        }
+        let has_token = self.retry_tokens >= 1.0;
+        if has_token {
+            self.retry_tokens -= 1.0;
+        }
+        has_token
+    }
+
+    fn end(&mut self, request: &WorkloadRequest, status: OpStatus, now: Time) {
+        let took = now.since(request.arrived);
+        let has_latency = match self.options.load {
+            Load::Clients(_) => status != OpStatus::Failed,
+            Load::Rate(_) => status == OpStatus::Ok,
+        };
+        let stats = if request.is_write { &mut self.writes } else { &mut self.reads };
+        stats.ended(status, has_latency.then_some(took));
+        self.timeline.on_end((status == OpStatus::Ok).then_some(took));
+    }
+
+    /// Returns the time at which the driver must call [`Workload::end_interval`]; `None` after the last interval.
+    pub(crate) fn interval_end(&self) -> Option<Time> {
+        self.timeline.interval_end()
+    }
+
+    /// Ends an interval of the report at the time `now`. That is [`Workload::interval_end`], or else the early end of
+    /// the run.
+    pub(crate) fn end_interval(&mut self, now: Time, busiest: Option<NodeUtilisation>) {
+        self.timeline.end_interval(now, busiest);
+    }
+
+    /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
+    pub(crate) fn report(&self, took: Time) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes]);
         let median = all.report("all").p50;
         let threshold = Time(median.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
+        let is_closed = matches!(self.options.load, Load::Clients(_));
 
+        let writes = self.writes.report(if self.options.ycsb == Some(Ycsb::F) { "get+put" } else { "put" });
         ClientsReport {
-            clients: self.options.clients,
+            options: self.options,
             took,
-            operations: vec![self.writes.report("put"), self.reads.report("get")],
-            stall: (requests > 0).then_some(Stall { requests, threshold, waited }),
-            stale,
+            operations: vec![writes, self.reads.report("get")],
+            stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
+            stale: None,
+            empty_reads: self.empty_reads,
+            unsent: self.unsent,
+            total: self.timeline.total(),
+            intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
+            faults: Vec::new(),
         }
     }
 }
+
+/// More keys could not be written in a day.
+const MAX_KEYS: usize = 1_000_000_000;
+/// The values of requests that wait must fit into memory.
+const MAX_BYTES_PER_SECOND: usize = 1_000_000_000;
+const MAX_RETRIES: usize = 100;
+/// The backoff stops growing here.
+const MAX_BACKOFF: Time = Time(60 * Time::SECOND.0);
+/// The retries that all clients together can save up, as in gRPC's retry throttling.
+const MAX_RETRY_TOKENS: f64 = 10.0;
+/// Each interval is a row of the report.
+const MAX_INTERVALS: usize = 1_000;
+/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
+const STALL_FACTOR: u64 = 10;
+/// The lowest threshold of a stall. It is well above a read that has to ask another replica.
+const MIN_STALL: Time = Time(100_000);

@@ -54,7 +54,8 @@ impl Cluster {
             }
             SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
-            SimEvent::ClientTurn => self.on_client_turn(),
+            SimEvent::ClientTurn(request) => self.on_client_turn(request),
+            SimEvent::ClientInterval => self.on_client_interval(),
         }
         self.observers.observe(&self.world, Observation::Played);
     }

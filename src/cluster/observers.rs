@@ -6,6 +6,7 @@ use super::record::recorder::Recorder;
 use super::record::trace::Trace;
 use super::world::World;
 use super::world::observation::{Observation, Sink};
+use crate::api::workload::FaultLog;
 
 /// Passes each observation to all readers.
 #[derive(Debug, Default)]
@@ -15,6 +16,8 @@ pub(super) struct Observers {
     pub metrics: Metrics,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
+    /// Present while simulated clients run whose report has intervals.
+    pub faults: Option<FaultLog>,
 }
 
 impl Sink for Observers {
@@ -24,6 +27,16 @@ impl Sink for Observers {
         self.trace.observe(world, observation);
         self.checkers.observe(world, observation);
         self.metrics.observe(world, observation);
+        if let Observation::FaultChanged { .. }
+        | Observation::Partitioned(_)
+        | Observation::ProcessStarted { .. }
+        | Observation::ProcessEnded { .. }
+        | Observation::HostRemoved(_)
+        | Observation::TopologyChanged { .. } = observation
+            && let Some(faults) = &mut self.faults
+        {
+            faults.update(world.now, world.disturbances());
+        }
         if let Some(recorder) = &mut self.recorder
             && !recorder.ignores(observation)
         {

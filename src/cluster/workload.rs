@@ -1,9 +1,8 @@
 //! Simulated clients that read and write in the background while other commands run.
 //!
-//! Each client runs a closed loop: it sends a request, waits for the answer, and sends the next, until its time is
-//! over. The requests are those of the [`Workload`]. A random serving node coordinates, and the way there and back takes
-//! the network's time. Errors are counted, and the client goes on. The clients have their own random stream, so they do
-//! not shift the draws of the network.
+//! The [`Workload`] has their requests and retries; this file sends them in virtual time. A random serving node
+//! coordinates each attempt, and the way there and back takes the network's time. An attempt ends at the cluster's timeout,
+//! but its queued requests stay. The clients have their own random stream, so they do not shift the draws of the network.
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to the
 //! [ack history](super::check::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
@@ -16,15 +15,17 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::Cluster;
+use super::world::World;
 use super::world::event::SimEvent;
-use crate::api::workload::Workload;
-use crate::api::{ClientsOptions, ClientsReport, Error, KeyAction, OpReport, RequestOptions};
+use super::world::queue::EventId;
+use crate::api::workload::{FaultLog, MAX_RATE, Workload, WorkloadRequest};
+use crate::api::{ClientsOptions, ClientsReport, Error, KeyAction, Load, NodeUtilisation, OpReport, RequestOptions};
 use crate::protocol::envelope::OperationId;
 use crate::types::rng::Rng;
-use crate::types::{Key, Time, Version};
+use crate::types::{Key, NodeId, Time, Version};
 
 /// The least average time between two requests of all clients together.
-const PACE: Time = Time(10);
+const PACE: Time = Time(Time::SECOND.0 / MAX_RATE as u64);
 /// The time after which a client that was refused at once tries again.
 const PAUSE_AFTER_REFUSAL: Time = Time(1_000);
 
@@ -50,32 +51,101 @@ impl WorkloadState {
 pub(super) struct SimulatedClients {
     workload: Workload,
     rng: Rng,
-    waiting: BTreeMap<OperationId, WorkloadOp>,
-    /// The number of clients that have not ended.
-    active: usize,
+    waiting: BTreeMap<OperationId, Attempt>,
+    /// The number of turns that are scheduled. The run ends when there is none, and no attempt waits.
+    turns: usize,
     stale: u64,
+    /// The end of the present interval of the report.
+    timer: Option<EventId>,
+    /// The work of the nodes at the start of the run, and at the start of that interval.
+    work_at_start: WorkDone,
+    work_at_interval: WorkDone,
+    /// The busiest node from the start to the end of the last interval.
+    busiest: Option<NodeUtilisation>,
     /// Takes the report, in place of [`Cluster::take_clients`].
     waiter: Option<Sender<ClientsReport>>,
 }
 
-/// A request that a simulated client waits for.
+/// An attempt that a simulated client waits for.
 #[derive(Debug)]
-struct WorkloadOp {
-    is_read: bool,
+struct Attempt {
+    request: WorkloadRequest,
     /// For a read, the key and its newest version that was acknowledged before the read began.
     due: Option<(Key, Version)>,
     /// The network time from the client to the coordinator and back.
     travel: Time,
 }
 
-impl SimulatedClients {
-    /// Returns the least time between two requests of one client.
-    fn pace(&self) -> Time {
-        Time(PACE.0 * self.workload.options.clients as u64)
+/// The time for which each node had worked at some moment.
+#[derive(Debug)]
+struct WorkDone {
+    at: Time,
+    busy: BTreeMap<NodeId, Time>,
+}
+
+impl WorkDone {
+    fn of(world: &World) -> WorkDone {
+        let busy = world.nodes.iter().map(|(id, host)| (*id, host.queue.busy_time(world.now))).collect();
+        WorkDone { at: world.now, busy }
     }
 
-    fn report(self, now: Time) -> ClientsReport {
-        self.workload.report(now.since(self.workload.started), Some(self.stale))
+    /// Returns the node that has worked the most since then; among equals, the one with the longest queue.
+    fn busiest_since(&self, world: &World) -> Option<NodeUtilisation> {
+        world.config.capacity?;
+        let work = world.nodes.iter().rev().map(|(id, host)| {
+            let before = self.busy.get(id).copied().unwrap_or_default();
+            (host.queue.busy_time(world.now).since(before), host)
+        });
+        let (busy, host) = work.max_by_key(|(busy, host)| (*busy, host.queue.len()))?;
+        let utilisation = busy.0 as f64 / world.now.since(self.at).0.max(1) as f64;
+        Some(NodeUtilisation { node: host.label.to_string(), utilisation, queue: host.queue.len() as u64 })
+    }
+}
+
+impl SimulatedClients {
+    /// Schedules the next attempt of `request`, or without one a new request.
+    fn schedule(&mut self, world: &mut World, at: Time, request: Option<WorkloadRequest>) {
+        self.turns += 1;
+        world.queue.schedule(at, SimEvent::ClientTurn(request.map(Box::new)));
+    }
+
+    /// Schedules the next request of an open loop.
+    fn schedule_arrival(&mut self, world: &mut World, rate: usize) {
+        let at = self.workload.started.plus(self.workload.next_arrival(rate, &mut self.rng));
+        self.schedule(world, at, None);
+    }
+
+    fn schedule_interval_end(&mut self, world: &mut World) {
+        let end = self.workload.interval_end().map_or(Time::NEVER, |end| self.workload.started.plus(end));
+        world.queue.reset(&mut self.timer, end, SimEvent::ClientInterval);
+    }
+
+    fn end_interval(&mut self, world: &World) {
+        let busiest = std::mem::replace(&mut self.work_at_interval, WorkDone::of(world)).busiest_since(world);
+        self.workload.end_interval(world.now.since(self.workload.started), busiest);
+        self.busiest = self.work_at_start.busiest_since(world);
+    }
+
+    /// Takes the answer to an attempt that `began` at the coordinator, and schedules what follows. The client has the
+    /// answer after `travel`: the way back of this attempt and the way there of the next take one round trip.
+    fn on_answer(
+        &mut self,
+        world: &mut World,
+        request: WorkloadRequest,
+        answer: Result<&OpReport, &Error>,
+        (began, travel): (Time, Time),
+    ) {
+        // Some time must pass, or the clients would keep the clock from ever moving.
+        let back = world.now.plus(travel.max(Time(1)));
+        let elapsed = world.now.plus(travel).since(self.workload.started);
+        match (self.workload.on_answer(request, answer, elapsed, &mut self.rng), self.workload.options.load) {
+            (Some((request, wait)), _) => self.schedule(world, back.plus(wait), Some(request)),
+            (None, Load::Clients(clients)) => {
+                let paced = began.plus(Time(PACE.0 * clients as u64));
+                self.schedule(world, back.max(paced), None);
+            }
+            (None, Load::Rate(_)) => {}
+        }
     }
 }
 
@@ -83,28 +153,39 @@ impl Cluster {
     /// Starts simulated clients and returns at once. They run whenever virtual time moves.
     ///
     /// # Errors
-    /// E135 without nodes, E401 for no clients or more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E203 while other clients run.
+    /// E135 without nodes, E401 for a setting out of range, such as more than [`MAX_CLIENTS`](super::MAX_CLIENTS), E131 for
+    /// values that are too large, E203 while other clients run.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        if self.world.nodes.is_empty() {
+        let world = &mut self.world;
+        if world.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
-        Workload::check(options)?;
+        Workload::check(options, world.config.max_value)?;
         if let Some(others) = &self.workload.running {
-            return Err(Error::ClientsRunning { clients: others.active });
+            return Err(Error::ClientsRunning { clients: others.turns + others.waiting.len() });
         }
 
         self.workload.runs += 1;
-        self.workload.running = Some(SimulatedClients {
-            workload: Workload::new(options, self.world.now),
-            rng: self.world.streams.stream(&format!("clients {}", self.workload.runs)),
+        let clients = self.workload.running.insert(SimulatedClients {
+            workload: Workload::new(options, world.now),
+            rng: world.streams.stream(&format!("clients {}", self.workload.runs)),
             waiting: BTreeMap::new(),
-            active: options.clients,
+            turns: 0,
             stale: 0,
+            timer: None,
+            work_at_start: WorkDone::of(world),
+            work_at_interval: WorkDone::of(world),
+            busiest: None,
             waiter: None,
         });
+        if options.every.is_some() {
+            self.observers.faults.insert(FaultLog::new(world.now)).update(world.now, world.disturbances());
+        }
 
-        for _ in 0..options.clients {
-            self.world.queue.schedule(self.world.now, SimEvent::ClientTurn);
+        clients.schedule_interval_end(world);
+        match options.load {
+            Load::Clients(count) => (0..count).for_each(|_| clients.schedule(world, world.now, None)),
+            Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
         Ok(())
     }
@@ -127,28 +208,39 @@ impl Cluster {
     /// Makes each simulated client end after the answer that it waits for.
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
-            // Each client finds at its next turn that its time is over.
-            clients.workload.options.duration = self.world.now.since(clients.workload.started);
+            clients.workload.stop();
         }
     }
 
-    /// Sends one client's next request, or ends the client.
-    pub(super) fn on_client_turn(&mut self) {
-        let now = self.world.now;
-        let Some(clients) = &mut self.workload.running else { return };
-        if now.since(clients.workload.started) >= clients.workload.options.duration {
-            clients.active -= 1;
-            // The last client to end delivers the report.
-            if let Some(mut clients) = self.workload.running.take_if(|clients| clients.active == 0) {
-                match clients.waiter.take() {
-                    Some(waiter) => drop(waiter.send(clients.report(now))),
-                    None => self.workload.ended = Some(clients.report(now)),
-                }
-            }
-            return;
+    /// Ends an interval of the clients' report.
+    pub(super) fn on_client_interval(&mut self) {
+        if let Some(clients) = &mut self.workload.running {
+            clients.timer = None;
+            clients.end_interval(&self.world);
+            clients.schedule_interval_end(&mut self.world);
         }
+    }
 
-        let (key, action) = clients.workload.draw(&mut clients.rng);
+    /// Sends the next attempt of `request`, or without one begins a new request.
+    pub(super) fn on_client_turn(&mut self, request: Option<Box<WorkloadRequest>>) {
+        let Some(clients) = &mut self.workload.running else { return };
+        clients.turns -= 1;
+        let elapsed = self.world.now.since(clients.workload.started);
+        if let Some(request) = request {
+            self.send_attempt(*request);
+        } else if !clients.workload.is_over(elapsed) {
+            let request = clients.workload.begin(elapsed, &mut clients.rng);
+            if let Load::Rate(rate) = clients.workload.options.load {
+                clients.schedule_arrival(&mut self.world, rate);
+            }
+            self.send_attempt(request);
+        }
+        self.end_idle_clients();
+    }
+
+    fn send_attempt(&mut self, request: WorkloadRequest) {
+        let Some(clients) = &mut self.workload.running else { return };
+        let (key, action) = clients.workload.attempt(&request);
         let is_read = matches!(action, KeyAction::Get);
 
         let mut serving = self.world.ids_where(|_, host| host.is_serving() && !host.is_retiring);
@@ -167,19 +259,19 @@ impl Cluster {
 
         // Starting the request has borrowed the whole cluster, so the clients are looked up again.
         let Some(clients) = &mut self.workload.running else { return };
-        if let Ok(id) = started {
-            clients.waiting.insert(id, WorkloadOp { is_read, due, travel });
-        } else {
-            clients.workload.count(is_read, &started, Time(0));
-            self.world.queue.schedule(now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
+        match started {
+            Ok(id) => drop(clients.waiting.insert(id, Attempt { request, due, travel })),
+            Err(error) => {
+                let now = self.world.now;
+                clients.on_answer(&mut self.world, request, Err(&error), (now, PAUSE_AFTER_REFUSAL));
+            }
         }
     }
 
     /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
     pub(super) fn on_workload_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, took: Time) -> bool {
-        let now = self.world.now;
         let Some(clients) = &mut self.workload.running else { return false };
-        let Some(WorkloadOp { is_read, due, travel }) = clients.waiting.remove(&id) else { return false };
+        let Some(Attempt { request, due, travel }) = clients.waiting.remove(&id) else { return false };
 
         if let Some((key, newest)) = due
             && let Ok(OpReport::Read(report)) = answer
@@ -189,15 +281,30 @@ impl Cluster {
             clients.stale += u64::from(is_due && report.version < Some(newest));
         }
 
-        clients.workload.count(is_read, answer, took.plus(travel));
-
-        // The way back of this request and the way there of the next take one round trip. Some time must pass, or the
-        // clients would keep the clock from ever moving.
-        let after_travel = now.plus(travel.max(Time(1)));
-        let began = now.since(took);
-        let next = after_travel.max(began.plus(clients.pace()));
-        self.world.queue.schedule(next, SimEvent::ClientTurn);
+        let began = self.world.now.since(took);
+        clients.on_answer(&mut self.world, request, answer.as_ref(), (began, travel));
         self.record_end(id, answer);
+        self.end_idle_clients();
         true
+    }
+
+    /// Delivers the report of the clients, if they have nothing left to do.
+    fn end_idle_clients(&mut self) {
+        let is_idle = |clients: &mut SimulatedClients| clients.turns == 0 && clients.waiting.is_empty();
+        let Some(mut clients) = self.workload.running.take_if(is_idle) else { return };
+        // A run that was stopped, or has loaded all keys, ends within an interval.
+        if clients.workload.interval_end().is_some() {
+            clients.end_interval(&self.world);
+            self.world.queue.reset(&mut clients.timer, Time::NEVER, SimEvent::ClientInterval);
+        }
+
+        let mut report = clients.workload.report(self.world.now.since(clients.workload.started));
+        report.stale = Some(clients.stale);
+        report.total.busiest = clients.busiest;
+        report.faults = self.observers.faults.take().map(|log| log.until(report.total.to)).unwrap_or_default();
+        match clients.waiter {
+            Some(waiter) => drop(waiter.send(report)),
+            None => self.workload.ended = Some(report),
+        }
     }
 }

@@ -77,16 +77,18 @@ impl Figure {
 /// A picture of figures.
 #[derive(Clone, Debug)]
 pub enum Plot {
-    /// At most eight named curves over two axes, each with its points from left to right.
+    /// At most eight named curves over two axes, each with its points from left to right. A point whose height is
+    /// not a number leaves a gap.
     ///
     /// `title` describes the vertical axis and `x_label` the horizontal one. `scales` has the horizontal scale first.
-    /// `marks` are labelled places on the horizontal axis.
+    /// `marks` are labelled places on the horizontal axis, and `bands` labelled spans of it.
     Lines {
         title: String,
         x_label: String,
         scales: (Scale, Scale),
         curves: Vec<(String, Vec<(f64, f64)>)>,
         marks: Vec<(f64, String)>,
+        bands: Vec<(f64, f64, String)>,
     },
     /// Horizontal bars that start at zero, each with its label, its length and the text beside it.
     ///

@@ -14,7 +14,7 @@ pub use table::SPECS;
 
 use super::topics::{self, TOPICS, Topic};
 use super::{UsageError, suggest, units};
-use crate::api::{HealScope, KillStage};
+use crate::api::{HealScope, KillStage, Ycsb};
 use crate::cluster::EVENT_KINDS;
 use crate::types::{Level, Time, Version, named_enum};
 
@@ -99,6 +99,12 @@ named_enum! {
         Lesson = "the number of a lesson, or a file name",
         /// The ratio of reads to writes: `90/10`.
         Mix = "a mix of reads and writes (50/50, 95/5, 100/0)",
+        /// A number of bytes: `64KiB`.
+        Size = units::SIZE_FORM,
+        /// The exponent of a Zipf distribution.
+        Exponent = "a number from 0 to 5 (0.99)",
+        /// A workload of YCSB.
+        Workload = "one of ycsb-load, ycsb-a, ycsb-b, ycsb-c, ycsb-d, ycsb-f (workload E needs range scans)",
         /// `addnode` or `removenode`.
         RingChange = "a change of the ring (addnode, removenode)",
         /// `put`, `get`, `incr` or `commit`.
@@ -148,6 +154,9 @@ impl ArgKind {
             Self::Version => as_typed(text.parse::<Version>().is_ok()),
             Self::Level => as_typed(level(text).is_some()),
             Self::Mix => as_typed(units::mix(text).is_some()),
+            Self::Size => as_typed(units::size(text).is_some()),
+            Self::Exponent => as_typed(units::exponent(text).is_some()),
+            Self::Workload => one_of(&Ycsb::ALL.map(Ycsb::name)),
             Self::Percent => as_typed(units::percent(text).is_some()),
             Self::Factor => as_typed(units::factor(text).is_some()),
             Self::Offset => as_typed(units::offset(text).is_some()),
@@ -185,6 +194,7 @@ impl ArgKind {
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
             Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
             Self::Failover | Self::Integer | Self::Version | Self::Transaction => vec![],
+            Self::Size | Self::Exponent | Self::Workload => vec![],
         }
     }
 }

@@ -105,7 +105,7 @@ pub enum Response {
     /// `clients`, when they start. In real time, `until` counts from now.
     ClientsStarted { options: ClientsOptions, until: Time },
     /// `clients`, when they have ended
-    ClientsEnded(ClientsReport),
+    ClientsEnded(Box<ClientsReport>),
     /// `clock`
     Clock { now: Time, event_hash: u64 },
     /// `events`

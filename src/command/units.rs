@@ -94,6 +94,11 @@ pub fn percent(text: &str) -> Option<f64> {
     decimal(text.strip_suffix('%')?).filter(|percent| *percent <= 100.0)
 }
 
+/// Parses the exponent of a Zipf distribution: from 0 to 5.
+pub fn exponent(text: &str) -> Option<f64> {
+    decimal(text).filter(|exponent| *exponent <= 5.0)
+}
+
 /// Parses `10x` or `1.5x` as a number from 1 to 10,000.
 pub fn factor(text: &str) -> Option<f64> {
     let number = text.strip_suffix(['x', 'X'])?;

@@ -16,7 +16,7 @@ use super::{EngineKind, EngineUrl};
 use crate::api::workload::Workload;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, OpReport, RequestOptions, Scanned,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, RequestOptions, Scanned,
 };
 use crate::history::{HistoryRecorder, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -491,10 +491,12 @@ impl EngineCluster {
         prefix: &str,
         max_requests: u64,
     ) -> Result<ClientsPlan, Error> {
-        Workload::check(options)?;
+        Workload::check(options, self.max_value())?;
         // Each client may have a connection to each node, and each connection through a proxy takes three descriptors.
-        if options.clients > MAX_CLIENTS {
-            return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
+        if let Load::Clients(given) = options.load
+            && given > MAX_CLIENTS
+        {
+            return Err(Error::Setting { setting: "clients", given, least: 1, most: MAX_CLIENTS });
         }
         if let Some(others) = &self.clients {
             let message = format!("busy: {} clients are running", others.count());
@@ -506,6 +508,16 @@ impl EngineCluster {
         self.use_prefix();
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
         Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
+    }
+
+    /// Tells running clients which faults are on, and whether the ring `is_changing`.
+    pub fn note_faults(&mut self, is_changing: bool) {
+        let (Some(clients), Some(local)) = (&mut self.clients, &mut self.local) else { return };
+        let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
+        let down = local.sites().into_iter().filter(|site| local.state(&site.name) == "down");
+        faults.extend(down.map(|site| format!("{} down", site.name)));
+        faults.extend(is_changing.then(|| "ring change".to_owned()));
+        clients.note_faults(faults);
     }
 
     /// Returns the report of the clients, if they have ended since the previous call.

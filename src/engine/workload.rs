@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use super::adapter::{Access, Answer, Client, Engine, Request, Retry, error, locked};
-use crate::api::workload::Workload;
-use crate::api::{ClientsOptions, ClientsReport, Error, ErrorCode, KeyAction, OpReport, ReadReport, WriteReport};
+use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
+use crate::api::{ClientsOptions, ClientsReport, Error, ErrorCode, KeyAction, Load, OpReport, ReadReport, WriteReport};
 use crate::history::HistoryRecorder;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
@@ -83,10 +84,14 @@ pub struct ClientsPlan {
     pub max_requests: u64,
 }
 
-/// Clients on threads of their own. Each sends a request, waits for the answer, and sends the next.
+/// Clients on threads of their own, each with its own connections.
+///
+/// In a closed loop each sends a request, waits for its end, and sends the next. In an open loop they take the arrivals in
+/// turn, and a latency counts from the arrival, also if no client was free then (as in wrk2).
 pub struct BackgroundClients {
     shared: Arc<SharedRun>,
     threads: Vec<JoinHandle<()>>,
+    faults: FaultLog,
 }
 
 struct SharedRun {
@@ -111,7 +116,7 @@ impl BackgroundClients {
         let state = Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Time(0) });
         let shared = Arc::new(SharedRun { plan, clock: MonotonicClock::start(), must_stop: false.into(), state });
 
-        let mut clients = BackgroundClients { shared, threads: Vec::new() };
+        let mut clients = BackgroundClients { shared, threads: Vec::new(), faults: FaultLog::new(Time(0)) };
         for number in 0..clients.count() {
             let shared = Arc::clone(&clients.shared);
             let thread = thread::Builder::new().spawn(move || shared.run_client(number)).map_err(|failure| {
@@ -123,23 +128,41 @@ impl BackgroundClients {
     }
 
     pub fn count(&self) -> usize {
-        self.shared.plan.options.clients
+        match self.shared.plan.options.load {
+            Load::Clients(clients) => clients,
+            Load::Rate(_) => OPEN_LOOP_CLIENTS,
+        }
     }
 
     pub fn has_ended(&self) -> bool {
         self.threads.iter().all(JoinHandle::is_finished)
     }
 
+    /// Notes the faults that are on from now, for the report.
+    pub fn note_faults(&mut self, faults: Vec<String>) {
+        self.faults.update(self.shared.clock.now(), faults);
+    }
+
     /// Ends each client after the answer that it waits for, and returns their report.
     pub fn finish(mut self) -> ClientsReport {
         self.stop();
-        let state = locked(&self.shared.state);
-        state.workload.report(state.ended, None)
+        let RunState { workload, ended, .. } = &mut *locked(&self.shared.state);
+        end_intervals(workload, *ended);
+        if workload.interval_end().is_some() {
+            workload.end_interval(*ended, None);
+        }
+        let mut report = workload.report(*ended);
+        if report.options.every.is_some() {
+            report.faults = self.faults.until(report.total.to);
+        }
+        report
     }
 
     fn stop(&mut self) {
         self.shared.must_stop.store(true, Ordering::Relaxed);
+        locked(&self.shared.state).workload.stop();
         for thread in self.threads.drain(..) {
+            thread.thread().unpark();
             // A client that has panicked has printed why.
             let _ = thread.join();
         }
@@ -154,33 +177,81 @@ impl Drop for BackgroundClients {
 
 impl SharedRun {
     fn run_client(&self, number: usize) {
-        let ClientsPlan { engine, access, history, options, levels, .. } = &self.plan;
-        let mut client = engine.client(Arc::clone(access), number);
-        while let Some((key, action)) = self.next_request() {
-            let is_read = matches!(action, KeyAction::Get);
-            let level = options.level.unwrap_or(if is_read { levels.read } else { levels.write });
-            let request = Request { key: &key, action: &action, level, via: None, ttl: None, only_if_absent: false };
-
-            let started = self.clock.now();
-            let result = history.call(&mut *client, &request);
-            let took = self.clock.now().since(started);
-            locked(&self.state).workload.count(is_read, &result, took);
-            // Errors that come at once would fill the history, and take the cores from the nodes.
-            if result.is_err() {
-                Retry::default().pause();
+        let mut client = self.plan.engine.client(Arc::clone(&self.plan.access), number);
+        while let Some((request, arrived)) = self.next_request() {
+            if self.clock.now().since(arrived) > self.plan.access.timeout {
+                self.with_workload(|workload, now, _| workload.on_unsent(&request, now));
+                continue;
+            }
+            let mut next = self.send_attempt(&mut *client, request);
+            while let Some((request, wait)) = next {
+                self.wait_until(self.clock.now().plus(wait));
+                next = self.send_attempt(&mut *client, request);
             }
         }
-        locked(&self.state).ended = self.clock.now();
+        let mut state = locked(&self.state);
+        state.ended = self.clock.now();
     }
 
-    fn next_request(&self) -> Option<(Key, KeyAction)> {
+    /// Waits for the next request, and returns it with the time of its arrival.
+    fn next_request(&self) -> Option<(WorkloadRequest, Time)> {
+        let arrival = self.with_workload(|workload, now, rng| match workload.options.load {
+            Load::Rate(rate) if !workload.is_over(Time(0)) => workload.next_arrival(rate, rng),
+            _ => now,
+        });
+        self.wait_until(arrival);
+
         let RunState { workload, rng, requests, .. } = &mut *locked(&self.state);
-        let is_over = self.clock.now() >= self.plan.options.duration || *requests >= self.plan.max_requests;
-        if is_over || self.must_stop.load(Ordering::Relaxed) {
+        if workload.is_over(arrival) || *requests >= self.plan.max_requests {
             return None;
         }
         *requests += 1;
-        let (key, action) = workload.draw(rng);
-        Some((Key::new(self.plan.prefix.clone() + &key).ok()?, action))
+        end_intervals(workload, self.clock.now());
+        Some((workload.begin(arrival, rng), arrival))
+    }
+
+    /// Sends one attempt. Unless the request has ended, returns it with the time to wait before the next.
+    fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Time)> {
+        let ClientsPlan { history, options, levels, prefix, .. } = &self.plan;
+        let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
+        let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
+        let result = Key::new(prefix.clone() + &key).map_err(Error::from).and_then(|key| {
+            history.call(
+                client,
+                &Request { key: &key, action: &action, level, via: None, ttl: None, only_if_absent: false },
+            )
+        });
+
+        let next = self.with_workload(|workload, now, rng| workload.on_answer(request, result.as_ref(), now, rng));
+        // Errors that come at once would fill the history of a closed loop, and take the cores from the nodes.
+        if result.is_err() && matches!(options.load, Load::Clients(_)) {
+            Retry::default().pause();
+        }
+        next
+    }
+
+    /// Calls `act` with the workload and the time. The clock is read under the lock, so the workload sees it only rise.
+    fn with_workload<T>(&self, act: impl FnOnce(&mut Workload, Time, &mut Rng) -> T) -> T {
+        let RunState { workload, rng, .. } = &mut *locked(&self.state);
+        let now = self.clock.now();
+        end_intervals(workload, now);
+        act(workload, now, rng)
+    }
+
+    /// Sleeps until a time of the run, or until the clients are stopped.
+    fn wait_until(&self, time: Time) {
+        while self.clock.now() < time && !self.must_stop.load(Ordering::Relaxed) {
+            thread::park_timeout(Duration::from_micros(time.since(self.clock.now()).0));
+        }
     }
 }
+
+/// Ends the intervals of the report that are over by `now`.
+fn end_intervals(workload: &mut Workload, now: Time) {
+    while let Some(end) = workload.interval_end().filter(|end| *end <= now) {
+        workload.end_interval(end, None);
+    }
+}
+
+/// The most requests that an open loop has under way. Each client takes several file descriptors for each node.
+const OPEN_LOOP_CLIENTS: usize = 64;

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use crate::api::KillStage;
+use crate::api::{KillStage, Ycsb};
 use crate::cluster::EVENT_KINDS;
 use crate::command::escape;
 use crate::command::grammar::{self, ArgKind, SPECS, Spec};
@@ -142,6 +142,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
             (_, Some(ArgKind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),
             (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
+            (_, Some(ArgKind::Workload)) => Ycsb::ALL.map(|ycsb| ycsb.name().to_owned()).into(),
             (_, Some(ArgKind::DiskState)) => ["full", "slow", "failing", "ok"].map(str::to_owned).into(),
             _ => Vec::new(),
         };

@@ -4,7 +4,7 @@ mod reports;
 
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
-use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode};
+use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
 use crate::command::grammar::{FaultCommand, HelpSubject};
 use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
 use crate::engine::{EngineCluster, PutMode};
@@ -17,7 +17,10 @@ pub(super) fn execute(
     command: Command,
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
-    match answer(cluster, name, command, output) {
+    cluster.note_faults(matches!(command, Command::AddNode { .. } | Command::RemoveNode { .. }));
+    let answer = answer(cluster, name, command, output);
+    cluster.note_faults(false);
+    match answer {
         // These are not about the cluster, or the session acts on them.
         Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_))) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
@@ -117,7 +120,7 @@ fn wait_for_failover(cluster: &mut EngineCluster, output: &mut Printer) -> Resul
 /// Prints the report of clients, if there is one.
 pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
     let Some(report) = report else { return Ok(()) };
-    output.answer("clients", &Response::Live(Box::new(Response::ClientsEnded(report))))
+    output.answer("clients", &Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
@@ -155,13 +158,16 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
         check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_BENCHMARK_OPS)?;
     }
     let duration = if ops.is_some() { Time::NEVER } else { Time::SECOND };
-    let workloads =
-        WORKLOADS.map(|(_, reads)| ClientsOptions { clients: BENCHMARK_CLIENTS, reads, level: None, duration });
+    let workloads = WORKLOADS.map(|(_, reads)| ClientsOptions {
+        reads,
+        duration,
+        ..ClientsOptions::new(Load::Clients(BENCHMARK_CLIENTS))
+    });
     let reports = cluster.benchmark(&workloads, ops.unwrap_or(u64::MAX))?;
     if cluster.must_stop() {
         return Err(CommandError::Stopped { command: "benchmark", holds: String::new() });
     }
-    Ok(reports::benchmark(cluster, WORKLOADS.map(|(name, _)| name).into_iter().zip(&reports)))
+    Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, WORKLOADS.map(|(name, _)| name).into_iter().zip(&reports)))
 }
 
 /// Returns what to do instead of a command that no engine has.

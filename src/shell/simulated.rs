@@ -16,7 +16,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
 use crate::command::numbers::duration_literal;
-use crate::command::render::{TextStyle, text};
+use crate::command::render::{TextStyle, clients_with_plots, text};
 use crate::command::{Command, CommandError, ParsedCommand, Response, escape, not_in_transaction};
 use crate::page::{self, svg};
 use crate::types::{Key, Level, Levels, Time};
@@ -174,7 +174,16 @@ impl SimSession {
 
     /// Prints the report of simulated clients, if they have ended meanwhile.
     pub fn report_ended_clients(&mut self, output: &mut Printer) -> io::Result<()> {
-        let Some(response) = self.cluster.take_clients().map(Response::ClientsEnded) else { return Ok(()) };
+        let Some(report) = self.cluster.take_clients() else { return Ok(()) };
+        let (_, plots) = clients_with_plots(&report, TextStyle::default());
+        if !plots.is_empty() {
+            self.draw_findings(&Findings {
+                headline: "The clients over time".to_owned(),
+                plots,
+                ..Findings::default()
+            });
+        }
+        let response = Response::ClientsEnded(Box::new(report));
         self.stop_time();
         self.record_answer(Ok(&response));
         output.answer("clients", &response)
@@ -202,6 +211,10 @@ impl SimSession {
             Ok(Response::Findings(findings)) => {
                 let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
                 (text::render(&rest, style), findings.plots.iter().map(svg::plot).collect())
+            }
+            Ok(Response::ClientsEnded(report)) => {
+                let (text, plots) = clients_with_plots(report, style);
+                (text, plots.iter().map(svg::plot).collect())
             }
             Ok(Response::Judged { verdict, notes, .. }) => {
                 let (text, pictures) = page::verdict_with_pictures(verdict, notes);

@@ -99,7 +99,7 @@ fn table(field: &'static str, title: &str, key_columns: usize, rows: Vec<Vec<Fig
 
 /// Returns a plot of named curves. `labels` are those of the vertical and the horizontal axis.
 fn line_plot(labels: [&str; 2], scales: (Scale, Scale), curves: Vec<Curve>, marks: Vec<(f64, String)>) -> Plot {
-    Plot::Lines { title: labels[0].to_owned(), x_label: labels[1].to_owned(), scales, curves, marks }
+    Plot::Lines { title: labels[0].to_owned(), x_label: labels[1].to_owned(), scales, curves, marks, bands: Vec::new() }
 }
 
 /// Returns a plot of bars, each with its label, its length and the text beside it.

@@ -1,7 +1,7 @@
 //! Simulated clients.
 
 use kvsim::api::latency::Latency;
-use kvsim::api::{ClientsOptions, ClientsReport, RequestOptions};
+use kvsim::api::{ClientsOptions, ClientsReport, Load, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
 use kvsim::internals::types::{Level, Time};
 
@@ -11,7 +11,7 @@ use super::{cluster_of, small};
 const HALF_A_SECOND: Time = Time(500_000);
 
 fn clients(clients: usize, reads: f64) -> ClientsOptions {
-    ClientsOptions { clients, reads, level: None, duration: HALF_A_SECOND }
+    ClientsOptions { reads, duration: HALF_A_SECOND, ..ClientsOptions::new(Load::Clients(clients)) }
 }
 
 #[test]

@@ -3,38 +3,190 @@
 use serde::Serialize;
 
 use super::OperationMetrics;
-use crate::types::{Level, Time};
+use crate::types::{Level, Time, named_enum};
 
-/// The workload of simulated clients.
+/// The workload of clients.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ClientsOptions {
-    /// The number of clients, from 1 to [`MAX_CLIENTS`](crate::cluster::MAX_CLIENTS).
-    pub clients: usize,
-    /// The share of operations that are reads, from 0 to 1.
+    /// The moments at which requests begin.
+    pub load: Load,
+    /// The share of requests that are reads, from 0 to 1.
     pub reads: f64,
+    /// The workload of YCSB that chooses the keys, and the requests that are no reads.
+    pub ycsb: Option<Ycsb>,
     /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// The time for which the clients send requests.
+    /// The time in which requests begin.
     pub duration: Time,
+    /// The number of keys, at least 1.
+    pub keys: u64,
+    /// Key number i gets a share of 1/i^`zipf` of the requests. With 0, all keys are equally popular.
+    pub zipf: f64,
+    /// The size of a value in bytes. A value is longer if it could not be unique otherwise.
+    pub value_size: usize,
+    /// The number of times that a request is repeated after an error.
+    pub retries: usize,
+    /// The longest wait before the first retry. It doubles with each further one, up to a minute. The wait is a random
+    /// part of it.
+    pub backoff: Time,
+    /// The retries that each success earns, from 0 to 1; `None` for no limit.
+    pub retry_budget: Option<f64>,
+    /// The length of the intervals in the report, if it is to have any.
+    pub every: Option<Time>,
 }
 
-/// The results of simulated clients.
+/// The way in which requests begin (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Load {
+    /// A closed loop: each of so many clients sends its next request when the last one has ended.
+    Clients(usize),
+    /// An open loop: so many requests arrive per second, at random moments (a Poisson process), whatever the answers.
+    Rate(usize),
+}
+
+named_enum! {
+    /// A core workload of YCSB (Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", 2010). Workload E is
+    /// missing, because it scans ranges of keys.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Ycsb {
+        /// Writes each key once, and ends.
+        Load = "ycsb-load",
+        /// Half reads, half updates.
+        A = "ycsb-a",
+        /// 95 % reads, 5 % updates.
+        B = "ycsb-b",
+        /// Only reads.
+        C = "ycsb-c",
+        /// 95 % reads, mostly of the latest keys; 5 % inserts.
+        D = "ycsb-d",
+        /// Half reads; half a read and then an update of the same key, which together are not atomic.
+        F = "ycsb-f",
+    }
+}
+
+impl ClientsOptions {
+    /// Returns the defaults of `clients`: half reads on 1,000 keys for a second, without retries.
+    pub fn new(load: Load) -> ClientsOptions {
+        ClientsOptions {
+            load,
+            reads: 0.5,
+            ycsb: None,
+            level: None,
+            duration: Time::SECOND,
+            keys: 1_000,
+            zipf: 0.0,
+            value_size: 0,
+            retries: 0,
+            backoff: Time(0),
+            retry_budget: None,
+            every: None,
+        }
+    }
+
+    /// Returns the defaults of a workload of YCSB. Its record of ten fields with 100 bytes each is one value here.
+    pub fn of_ycsb(load: Load, ycsb: Ycsb) -> ClientsOptions {
+        let reads = match ycsb {
+            Ycsb::Load => 0.0,
+            Ycsb::A | Ycsb::F => 0.5,
+            Ycsb::B | Ycsb::D => 0.95,
+            Ycsb::C => 1.0,
+        };
+        let usual = ClientsOptions::new(load);
+        let duration = if ycsb == Ycsb::Load { Time::NEVER } else { usual.duration };
+        ClientsOptions { reads, ycsb: Some(ycsb), duration, zipf: 0.99, value_size: 1_000, ..usual }
+    }
+}
+
+/// The results of clients. A request with its retries counts once.
 #[derive(Clone, Debug)]
 pub struct ClientsReport {
-    /// The number of clients.
-    pub clients: usize,
-    /// The time until the last client had its last answer.
+    /// Their workload.
+    pub options: ClientsOptions,
+    /// The time until the last request had ended.
     pub took: Time,
-    /// `put` and `get`.
+    /// `put` and `get`; for [`Ycsb::F`] `get+put` and `get`. Under [`Load::Rate`] only successes have a latency.
     pub operations: Vec<OperationMetrics>,
-    /// The requests that took far longer than the median, if there were any.
+    /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,
     /// The number of reads that missed a write which was acknowledged before they began. Only a simulated
     /// cluster knows it at once.
     pub stale: Option<u64>,
+    /// The number of reads that found no value.
+    pub empty_reads: u64,
+    /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
+    pub unsent: u64,
+    /// The whole time in which requests began.
+    pub total: LoadInterval,
+    /// Its parts, if [`ClientsOptions::every`] is set.
+    pub intervals: Vec<LoadInterval>,
+    /// The faults and ring changes during those parts.
+    pub faults: Vec<FaultSpan>,
 }
 
-/// Requests of simulated clients that took far longer than the median.
+/// The load on a cluster during some time, which counts from the start of the clients.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct LoadInterval {
+    /// Its start.
+    #[serde(rename = "from_us")]
+    pub from: Time,
+    /// Its end.
+    #[serde(rename = "to_us")]
+    pub to: Time,
+    /// The requests that began.
+    pub offered: u64,
+    /// The gets and puts that were sent, including retries.
+    pub attempts: u64,
+    /// The requests that succeeded.
+    pub successes: u64,
+    /// The requests that ended without success.
+    pub failures: u64,
+    /// The median latency of the successes, if there were any.
+    #[serde(rename = "p50_us")]
+    pub p50: Option<Time>,
+    /// Their 99th percentile.
+    #[serde(rename = "p99_us")]
+    pub p99: Option<Time>,
+    /// The node that has worked the most, if nodes have a capacity.
+    pub busiest: Option<NodeUtilisation>,
+}
+
+impl LoadInterval {
+    /// Turns one of its counts into a rate per second.
+    pub fn per_second(&self, count: u64) -> f64 {
+        count as f64 * Time::SECOND.0 as f64 / self.to.since(self.from).0.max(1) as f64
+    }
+
+    /// Returns the successes per second.
+    pub fn goodput(&self) -> f64 {
+        self.per_second(self.successes)
+    }
+}
+
+/// The work of a simulated node during an interval.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeUtilisation {
+    /// Its label.
+    pub node: String,
+    /// The share of the time in which it has worked, from 0 to 1.
+    pub utilisation: f64,
+    /// The number of requests in its queue at the end.
+    pub queue: u64,
+}
+
+/// The time for which a fault was on. It counts from the start of the clients.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct FaultSpan {
+    /// The fault, such as `slow node1 10x`, `node2 down` or `ring change`.
+    pub fault: String,
+    /// Its start.
+    #[serde(rename = "from_us")]
+    pub from: Time,
+    /// Its end.
+    #[serde(rename = "to_us")]
+    pub to: Time,
+}
+
+/// Requests of clients that took far longer than the median.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Stall {
     /// The number of requests.

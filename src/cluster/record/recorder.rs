@@ -114,7 +114,7 @@ impl Recorder {
             // The changes of a command are recorded before time moves on.
             Observation::Stepping if self.is_state_stale => self.record_state(world, false),
             Observation::Stepped => self.record_state(world, false),
-            Observation::Playing(SimEvent::ClientTurn) => self.is_client_turn = true,
+            Observation::Playing(SimEvent::ClientTurn(_)) => self.is_client_turn = true,
             Observation::Playing(&SimEvent::Timer { node, generation }) => {
                 self.active_agent = world.same_process(node, generation).and(Some(node));
             }

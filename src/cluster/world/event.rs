@@ -2,6 +2,7 @@
 //!
 //! The event hash of a run covers these names, so changing one changes the hash of every seed.
 
+use crate::api::workload::WorkloadRequest;
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope, OperationId};
@@ -31,8 +32,10 @@ pub(crate) enum SimEvent {
     ClientTimeout(OperationId),
     /// A client's request reaches a coordinator that was paused.
     ClientRequest { node: NodeId, operation: OperationId },
-    /// A simulated client sends its next request.
-    ClientTurn,
+    /// A simulated client sends the next attempt of this request, or else begins a new one.
+    ClientTurn(Option<Box<WorkloadRequest>>),
+    /// An interval of the simulated clients' report ends.
+    ClientInterval,
 }
 
 impl SimEvent {

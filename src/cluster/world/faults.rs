@@ -531,6 +531,13 @@ impl World {
         faults
     }
 
+    /// Names everything that may disturb clients now: the faults, the nodes that are down, and a ring change.
+    pub(crate) fn disturbances(&self) -> Vec<String> {
+        let faults = self.faults().into_iter().map(|fault| fault.to_string());
+        let down = self.down_nodes().into_iter().map(|node| format!("{node} down"));
+        faults.chain(down).chain(self.topology.stage().map(|_| "ring change".to_owned())).collect()
+    }
+
     /// Returns the faults of one node.
     pub(crate) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
         let on = &self.faults;

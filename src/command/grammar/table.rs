@@ -2,7 +2,7 @@
 
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
 use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, Spec, TransactionCommand, level};
-use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage};
+use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, Load, Ycsb};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 use crate::types::KeyChange;
@@ -389,21 +389,24 @@ pub static SPECS: &[Spec] = &[
         .summary("Goes forward or back to a point in virtual time.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::GoTo { time: args.value(units::duration)? })),
-    command(Time, "clients", "start clients that read and write in the background", &[required("N", ArgKind::Count)])
+    command(Time, "clients", "start clients that read and write in the background", &[OPTIONAL_COUNT])
         .flags(&[
+            option("--rate", required("R", ArgKind::Count), "instead of N: R requests arrive per second, whatever the answers"),
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
             option("--for", required("D", ArgKind::Lifetime), "how long; in virtual time on a simulated cluster (1s)"),
             CONSISTENCY,
+            option("--keys", required("N", ArgKind::Count), "the number of keys (1000)"),
+            option("--zipf", required("S", ArgKind::Exponent), "key number i gets a share of 1/i^S of the requests (try 0.99)"),
+            option("--value-size", required("SIZE", ArgKind::Size), "the size of a value (about 12 bytes; 1000 with --workload)"),
+            option("--workload", required("NAME", ArgKind::Workload), "a mix of YCSB with its skew: ycsb-a, b, c, d or f; ycsb-load writes each key once"),
+            option("--retries", required("N", ArgKind::Count), "how often a request is repeated after an error (0)"),
+            option("--backoff", required("D", ArgKind::Duration), "the longest wait before the first retry; it doubles with each further one (0ms)"),
+            option("--retry-budget", PERCENT, "allows only so many retries for 100 successes"),
+            option("--every", required("D", ArgKind::Lifetime), "also reports each interval of this length, as a table and as plots"),
         ])
-        .summary("Starts N clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests per virtual second.")
+        .summary("Starts N clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered, and goodput is successes per second. Together they send at most 100,000 requests per virtual second. More: kvsim guide load.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
-        .build(|args| {
-            let clients = args.value(count)?;
-            let level = args.request().level;
-            let reads = args.flag("--mix", units::mix).unwrap_or(0.5);
-            let duration = args.flag("--for", units::duration).unwrap_or(crate::types::Time::SECOND);
-            Ok(Command::Clients(ClientsOptions { clients, reads, level, duration }))
-        }),
+        .build(clients),
     command(Time, "clock", "show the virtual time", &[])
         .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
         .build(|_| Ok(Command::Clock)),
@@ -506,6 +509,42 @@ fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
             _ => Command::ExplainPut { key, value, options, verbose },
         },
     })
+}
+
+fn clients(args: &mut Args) -> Result<Command, UsageError> {
+    let load = match (args.optional(count), args.flag("--rate", count)) {
+        (Some(clients), None) => Load::Clients(clients),
+        (None, Some(rate)) => Load::Rate(rate),
+        (None, None) => return Err(args.missing("N or --rate")),
+        (Some(_), Some(_)) => return Err(args.bad_flag("--rate", "cannot be used with a number of clients")),
+    };
+    let ycsb = args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
+    let given = |flags: [&'static str; 2]| flags.into_iter().find(|flag| args.has(flag));
+    if let Some(flag) = given(["--mix", "--zipf"]).filter(|_| ycsb.is_some()) {
+        return Err(args.bad_flag(flag, "cannot be used with --workload"));
+    }
+    if let Some(flag) = given(["--backoff", "--retry-budget"]).filter(|_| !args.has("--retries")) {
+        return Err(args.bad_flag(flag, "requires --retries"));
+    }
+    if ycsb == Some(Ycsb::Load) && args.has("--every") && !args.has("--for") {
+        return Err(args.bad_flag("--every", "requires --for with this workload"));
+    }
+
+    let usual = ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::of_ycsb(load, ycsb));
+    let size = |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
+    Ok(Command::Clients(ClientsOptions {
+        reads: args.flag("--mix", units::mix).unwrap_or(usual.reads),
+        level: args.request().level,
+        duration: args.flag("--for", units::duration).unwrap_or(usual.duration),
+        keys: args.flag("--keys", whole_number).unwrap_or(usual.keys),
+        zipf: args.flag("--zipf", units::exponent).unwrap_or(usual.zipf),
+        value_size: args.flag("--value-size", size).unwrap_or(usual.value_size),
+        retries: args.flag("--retries", count).unwrap_or(usual.retries),
+        backoff: args.flag("--backoff", units::duration).unwrap_or(usual.backoff),
+        retry_budget: args.flag("--retry-budget", units::percent).map(|percent| percent / 100.0),
+        every: args.flag("--every", units::duration),
+        ..usual
+    }))
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.

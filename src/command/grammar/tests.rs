@@ -31,7 +31,9 @@ fn every_command_parses_with_all_arguments() {
         ArgKind::Count | ArgKind::Transaction => "3",
         ArgKind::Integer => "-3",
         ArgKind::Version => "1004210.1.0",
-        ArgKind::Weight => "0.5",
+        ArgKind::Weight | ArgKind::Exponent => "0.5",
+        ArgKind::Size => "1KiB",
+        ArgKind::Workload => "YCSB-A",
         ArgKind::Level => "ALL",
         ArgKind::Mix => "90/10",
         ArgKind::RingChange => "addnode",
@@ -57,8 +59,10 @@ fn every_command_parses_with_all_arguments() {
             for argument in (0..spec.arguments.len() + more).map(|taken| spec.arguments[spec.place(taken)]) {
                 line += &format!(" {}", sample(argument.kind));
             }
-            // `check` takes either --all or --history, and a write takes one condition.
-            for flag in spec.flags.iter().filter(|flag| flag.name != "--history" && !flag.name.starts_with("--if-")) {
+            // `check` takes either --all or --history, a write takes one condition, and `clients` one kind of load.
+            let conflicts =
+                |name: &str| ["--history", "--rate", "--workload"].contains(&name) || name.starts_with("--if-");
+            for flag in spec.flags.iter().filter(|flag| !conflicts(flag.name)) {
                 line += &format!(" {}", flag.name);
                 line += &flag.value.map_or(String::new(), |value| format!(" {}", sample(value.kind)));
             }

@@ -10,11 +10,16 @@ pub struct PlotLayout {
     pub x_ticks: Vec<(f64, String)>,
     /// The labelled places of the vertical axis, from the bottom. There is one at each end.
     pub y_ticks: Vec<(f64, String)>,
-    /// For each curve its entry in the legend, and the points that the scales can show.
-    pub curves: Vec<(String, Vec<(f64, f64)>)>,
+    /// For each curve its entry in the legend, and its parts between the gaps.
+    pub curves: Vec<(String, Vec<Stroke>)>,
     /// The marks, from the left.
     pub marks: Vec<(f64, String)>,
+    /// The bands, each from its left place to its right.
+    pub bands: Vec<(f64, f64, String)>,
 }
+
+/// Points that are joined by a line. Those that the scales cannot show are left out.
+type Stroke = Vec<(f64, f64)>;
 
 impl PlotLayout {
     /// Chooses round ticks that cut the horizontal axis into at most `x_steps` parts. A linear vertical axis has zero.
@@ -22,6 +27,7 @@ impl PlotLayout {
         (x_scale, y_scale): (Scale, Scale),
         curves: &[(String, Vec<(f64, f64)>)],
         marks: &[(f64, String)],
+        bands: &[(f64, f64, String)],
         x_steps: usize,
     ) -> PlotLayout {
         let is_shown = |(x, y): &&(f64, f64)| can_show(x_scale, *x) && can_show(y_scale, *y);
@@ -30,7 +36,10 @@ impl PlotLayout {
 
         let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
         let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
+        let gaps = curves.iter().flat_map(|(_, points)| points).filter(|(x, y)| can_show(x_scale, *x) && y.is_nan());
+        xs.extend(gaps.map(|(x, _)| *x));
         xs.extend(marks.iter().map(|(x, _)| *x));
+        xs.extend(bands.iter().flat_map(|(from, to, _)| [*from, *to]));
         if can_show(y_scale, 0.0) {
             ys.push(0.0);
         }
@@ -40,14 +49,19 @@ impl PlotLayout {
         let curves = curves.iter().map(|(name, points)| {
             // A logarithmic axis cannot show zero. The legend says why such a curve is missing.
             let is_zero = is_log(y_scale) && !points.is_empty() && points.iter().all(|(_, y)| *y == 0.0);
-            let places = points.iter().filter(is_shown).map(|point| (x.place(point.0), y.place(point.1)));
-            (if is_zero { format!("{name} (always 0)") } else { name.clone() }, places.collect())
+            let place = |point: &(f64, f64)| (x.place(point.0), y.place(point.1));
+            let parts = points.split(|(_, y)| y.is_nan()).map(|part| part.iter().filter(is_shown).map(place).collect());
+            (
+                if is_zero { format!("{name} (always 0)") } else { name.clone() },
+                parts.filter(|part: &Stroke| !part.is_empty()).collect(),
+            )
         });
         PlotLayout {
             x_ticks: x.labels(),
             y_ticks: y.labels(),
             curves: curves.collect(),
             marks: marks.iter().map(|(at, label)| (x.place(*at), label.clone())).collect(),
+            bands: bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone())).collect(),
         }
     }
 }

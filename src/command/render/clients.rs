@@ -1,36 +1,59 @@
 //! The start and the report of `clients`.
 
 use super::metrics::by_kind;
-use super::{TextWriter, TimeBase};
-use crate::api::{ClientsOptions, ClientsReport, OperationMetrics, Stall};
-use crate::command::numbers::{clock, counted, grouped, percent, share, timespan};
+use super::{TextStyle, TextWriter, TimeBase, plot};
+use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
+use crate::command::findings::{Plot, Scale};
+use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, significant, timespan};
 use crate::types::Time;
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let clients = counted(options.clients as u64, "client");
-    let reads = percent(options.reads);
+    let mix = options.ycsb.map_or_else(|| format!("{} reads", percent(options.reads)), |ycsb| ycsb.name().to_owned());
     let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
     let end = match out.base {
+        _ if until == Time::NEVER => format!("until they have written {}", counted(options.keys, "key")),
         TimeBase::Virtual => format!("until virtual time {}", clock(until)),
         TimeBase::Wall => format!("for {}", out.base.timespan(until)),
     };
-    out.line(&format!("{clients} started: {reads} reads{level}, {end}"));
+    let (clients, rate) = match options.load {
+        Load::Clients(clients) => (counted(clients as u64, "client"), String::new()),
+        Load::Rate(rate) => ("clients".to_owned(), format!("{} per second, ", counted(rate as u64, "request"))),
+    };
+    out.line(&format!("{clients} started: {rate}{mix}{level}, {end}"));
 }
 
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
+    figures(out, report);
+    for picture in plots(report) {
+        out.row("");
+        plot::draw(out, &picture, out.style.width);
+    }
+}
+
+/// Returns the report as text without its plots, and the plots.
+pub fn clients_with_plots(report: &ClientsReport, style: TextStyle) -> (Vec<u8>, Vec<Plot>) {
+    let mut out = TextWriter::new(style);
+    figures(&mut out, report);
+    (out.into_bytes(), plots(report))
+}
+
+fn figures(out: &mut TextWriter, report: &ClientsReport) {
     let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
     let ok = grouped(sum(|op| op.ok));
     let failed = grouped(sum(|op| op.failed));
     let unknown = grouped(sum(|op| op.indeterminate));
-    let clients = counted(report.clients as u64, "client");
+    let clients = match report.options.load {
+        Load::Clients(clients) => counted(clients as u64, "client"),
+        Load::Rate(_) => "clients".to_owned(),
+    };
     out.lead(&format!("{clients} ended: {ok} ok, {failed} failed, {unknown} indeterminate"));
     by_kind(out, &report.operations);
 
-    if let Some(Stall { requests, threshold, waited }) = report.stall {
+    if let (Some(Stall { requests, threshold, waited }), Load::Clients(clients)) = (report.stall, report.options.load) {
         let requests = counted(requests, "request");
         let threshold = timespan(threshold);
         // The clients run side by side, so their time is the duration once for each of them.
-        let share = share(waited.0, report.took.0.saturating_mul(report.clients as u64));
+        let share = share(waited.0, report.took.0.saturating_mul(clients as u64));
         out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
     }
     match report.stale {
@@ -38,9 +61,123 @@ pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
         Some(stale) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
         None => {}
     }
-
-    let per_second = sum(|op| op.ok).saturating_mul(1_000_000) / report.took.0.max(1);
-    let rate = counted(per_second, "operation");
-    let took = out.base.timespan(report.took);
-    out.dim(&format!("{rate} per second for {took}; latency at the client"));
+    caveats(out, report);
+    rates(out, report, sum(|op| op.ok));
+    if !report.intervals.is_empty() {
+        out.row("");
+        intervals(out, report);
+    }
 }
+
+/// Names what makes the figures less than they seem.
+fn caveats(out: &mut TextWriter, report: &ClientsReport) {
+    let ClientsOptions { keys, value_size, .. } = report.options;
+    let reads = report.operations.last().map_or(0, |get| get.ok);
+    if value_size > 0 && report.empty_reads > reads / 10 {
+        let load = format!("clients 8 --workload {} --keys {keys} --value-size {value_size}", Ycsb::Load.name());
+        out.line(&format!(
+            "{} of the reads found no value; to write all keys first: {load}",
+            share(report.empty_reads, reads)
+        ));
+    }
+    if report.unsent > 0 {
+        let requests = counted(report.unsent, "request");
+        out.line(&format!("{requests} failed unsent, because all connections were in use until the timeout"));
+    }
+}
+
+/// Writes the rates of the whole run, and the node that limits them.
+fn rates(out: &mut TextWriter, report: &ClientsReport, successes: u64) {
+    let total = &report.total;
+    let is_open = matches!(report.options.load, Load::Rate(_));
+    if is_open || report.options.retries > 0 {
+        let [offered, attempts, goodput, failures] = rates_of(total);
+        out.line(&format!(
+            "per second: {offered} offered, {attempts} attempts, {goodput} goodput, {failures} failures"
+        ));
+    }
+    if let Some(NodeUtilisation { node, utilisation, queue }) = &total.busiest {
+        let waiting = counted(*queue, "request");
+        out.line(&format!("busiest node: {node}, {} busy, with {waiting} queued at the end", percent(*utilisation)));
+    }
+
+    if is_open {
+        out.dim(&format!("for {}; latency of successes, from their arrival", out.base.timespan(total.to)));
+    } else {
+        let rate = counted(successes.saturating_mul(Time::SECOND.0) / report.took.0.max(1), "operation");
+        out.dim(&format!("{rate} per second for {}; latency at the client", out.base.timespan(report.took)));
+    }
+    // Only the clients of a simulated cluster count stale reads.
+    if report.stale.is_some() && total.busiest.is_none() {
+        out.dim("simulated nodes never get busy, unless kvsim is started with --capacity");
+    }
+}
+
+/// Returns offered load, attempts, goodput and failures, each per second.
+fn rates_of(interval: &LoadInterval) -> [String; 4] {
+    [interval.offered, interval.attempts, interval.successes, interval.failures].map(|count| {
+        let rate = interval.per_second(count);
+        // A rare failure must not be rounded to none.
+        if rate < 1.0 { significant(rate) } else { grouped(rate.round() as u64) }
+    })
+}
+
+fn intervals(out: &mut TextWriter, report: &ClientsReport) {
+    let rows = report.intervals.iter().map(|interval| {
+        let [offered, attempts, goodput, failures] = rates_of(interval);
+        let [p50, p99] = [interval.p50, interval.p99].map(|time| time.map_or("-".to_owned(), timespan));
+        let busiest = interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
+        let [busy, queue] = busiest.unwrap_or_default();
+        [duration_literal(interval.to), offered, attempts, goodput, failures, p50, p99, busy, queue]
+    });
+    let has_queues = report.total.busiest.is_some();
+    let [busy, queue] = if has_queues { ["busy", "queue"] } else { [""; 2] };
+    out.table(["until", "offered", "attempts", "goodput", "failures", "p50", "p99", busy, queue], 0, rows);
+    out.dim(if has_queues {
+        "rates are per second; busy and queue are of the busiest node"
+    } else {
+        "rates are per second"
+    });
+
+    if let Some(more) = report.faults.len().checked_sub(MAX_BANDS).filter(|more| *more > 0) {
+        out.dim(&format!("the plots leave out {}; --format json lists all", counted(more as u64, "later fault")));
+    }
+}
+
+/// Returns the rates and the latencies over time, with the faults as bands.
+fn plots(report: &ClientsReport) -> Vec<Plot> {
+    if report.intervals.len() < 2 {
+        return Vec::new();
+    }
+    let seconds = |time: Time| time.0 as f64 / Time::SECOND.0 as f64;
+    let curve = |name: &str, value: &dyn Fn(&LoadInterval) -> Option<f64>| {
+        let point = |it: &LoadInterval| (seconds(it.from).midpoint(seconds(it.to)), value(it).unwrap_or(f64::NAN));
+        (name.to_owned(), report.intervals.iter().map(point).collect())
+    };
+    let bands =
+        report.faults.iter().take(MAX_BANDS).map(|span| (seconds(span.from), seconds(span.to), span.fault.clone()));
+    let plot = |title: &str, scale, curves| Plot::Lines {
+        title: title.to_owned(),
+        x_label: "seconds since the clients started".to_owned(),
+        scales: (Scale::Linear, scale),
+        curves,
+        marks: Vec::new(),
+        bands: bands.clone().collect(),
+    };
+
+    let mut rates =
+        vec![curve("offered", &|it| Some(it.per_second(it.offered))), curve("goodput", &|it| Some(it.goodput()))];
+    if report.options.retries > 0 {
+        rates.push(curve("attempts", &|it| Some(it.per_second(it.attempts))));
+    }
+    let mut plots = vec![plot("requests per second", Scale::Linear, rates)];
+    if report.total.successes > 0 {
+        let ms = |time: Option<Time>| Some(1_000.0 * seconds(time?));
+        let latencies = vec![curve("p50", &|it| ms(it.p50)), curve("p99", &|it| ms(it.p99))];
+        plots.push(plot("latency of successes, in ms", Scale::Log, latencies));
+    }
+    plots
+}
+
+/// The label of each band takes a row.
+const MAX_BANDS: usize = 8;

@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use super::{TimeBase, findings};
 use crate::api::{
-    CheckReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport, LeaderReport, LostWrite,
-    MemberViewReport, MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport, Placement, PlannedTraffic,
-    ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage,
-    TracedPhase, WriteReport, WriteSummary,
+    CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport,
+    LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport,
+    Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport,
+    StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -129,14 +129,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
         Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
         Response::WentBack { undone, unlogged, now } => went_back(undone, *unlogged, *now),
-        Response::ClientsStarted { options, until } => json!({
-            "done": false, "clients": options.clients, "reads": options.reads,
-            "level": options.level.map(Level::name), "until_us": until,
-        }),
-        Response::ClientsEnded(report) => json!({
-            "done": true, "clients": report.clients, "operations": report.operations,
-            "stall": report.stall, "stale": report.stale, base.field(): report.took,
-        }),
+        Response::ClientsStarted { options, until } => clients_started(options, *until),
+        Response::ClientsEnded(report) => clients_ended(report, base),
         Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),
         Response::Consistency { levels: Levels { read, write }, .. } => {
@@ -430,6 +424,29 @@ fn ring(ring: &RingReport, lists_tokens: bool) -> Value {
         object["tokens"] = list(&ring.tokens, |token| json!({ "token": hex(token.token), "replicas": token.replicas }));
     }
     object
+}
+
+fn clients_started(options: &ClientsOptions, until: Time) -> Value {
+    let level = options.level.map(Level::name);
+    let rest = json!({ "reads": options.reads, "level": level, "until_us": (until < Time::NEVER).then_some(until) });
+    merge([json!({ "done": false }), load(options), rest])
+}
+
+fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
+    let figures = json!({
+        "operations": report.operations, "stall": report.stall, "stale": report.stale, base.field(): report.took,
+        "empty_reads": report.empty_reads, "unsent": report.unsent, "total": report.total,
+    });
+    let course = [optional("intervals", &report.intervals), optional("faults", &report.faults)];
+    merge([json!({ "done": true }), load(&report.options), figures, merge(course)])
+}
+
+fn load(options: &ClientsOptions) -> Value {
+    let load = match options.load {
+        Load::Clients(clients) => json!({ "clients": clients }),
+        Load::Rate(rate) => json!({ "rate": rate }),
+    };
+    merge([load, optional("workload", options.ycsb.map(Ycsb::name))])
 }
 
 fn metrics(report: &MetricsReport) -> Value {

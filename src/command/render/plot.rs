@@ -11,8 +11,8 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
     out.line(plot.title());
     match plot {
-        Plot::Lines { x_label, scales, curves, marks, .. } => {
-            let layout = PlotLayout::new(*scales, curves, marks, width / 10);
+        Plot::Lines { x_label, scales, curves, marks, bands, .. } => {
+            let layout = PlotLayout::new(*scales, curves, marks, bands, width / 10);
             draw_curves(out, &layout, x_label, width);
             draw_legend(out, &layout, width);
         }
@@ -27,6 +27,14 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
     let rows = MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1;
     let mut canvas = Canvas { columns, rows, cells: vec![(' ', Style::new()); columns * rows] };
 
+    for (from, to, label) in &layout.bands {
+        let span = nearest(*from, columns)..=nearest(*to, columns);
+        for row in canvas.cells.chunks_mut(columns) {
+            row[span.clone()].fill((SHADE, DIM));
+        }
+        out.row(&band_label(margin + 2 + span.start(), span.count(), label, width));
+    }
+
     // Each mark's label gets a row above the plot. The lines of the earlier marks run down through that row.
     let mut above = vec![' '; width];
     for (place, label) in &layout.marks {
@@ -39,8 +47,8 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
     }
 
     let mut paths = Vec::new();
-    for ((_, points), (_, color)) in layout.curves.iter().zip(PENS) {
-        paths.push(canvas.curve(points, color));
+    for ((_, parts), (_, color)) in layout.curves.iter().zip(PENS) {
+        paths.push(Vec::from_iter(parts.iter().flat_map(|points| canvas.curve(points, color))));
     }
     match &paths[..] {
         // A lone Braille dot is easy to miss.
@@ -129,6 +137,21 @@ fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option
     }
 }
 
+/// Returns a row with a band of `length` columns from `start`, and its label where there is room.
+fn band_label(start: usize, length: usize, label: &str, width: usize) -> String {
+    let shade = |columns| String::from(SHADE).repeat(columns);
+    let (left, right) = (start - 1, width.saturating_sub(start + length + 1));
+    let label = clipped(label, left.max(right).max(length.saturating_sub(4)));
+    let needed = measure_text_width(&label);
+    if needed <= right {
+        format!("{:start$}{} {label}", "", shade(length))
+    } else if needed <= left {
+        format!("{:indent$}{label} {}", "", shade(length), indent = left - needed)
+    } else {
+        format!("{:start$}{SHADE} {label} {}", "", shade(length.saturating_sub(needed + 3)))
+    }
+}
+
 /// Returns the row `behind` with the top of a vertical line at `column`, and its label on the side that has room.
 fn flag(behind: &[char], column: usize, label: &str) -> String {
     let left = column.saturating_sub(1);
@@ -165,7 +188,7 @@ impl Canvas {
                 let x = (from.0 + part * (to.0 - from.0)) as usize;
                 let y = (from.1 + part * (to.1 - from.1)) as usize;
                 let cell = y / 4 * self.columns + x / 2;
-                // `max` turns a space or the line of a mark into the empty pattern, and keeps earlier dots.
+                // `max` turns a space, a band or the line of a mark into the empty pattern, and keeps earlier dots.
                 let dots = u32::from(self.cells[cell].0).max(NO_DOTS) | DOTS[y % 4][x % 2];
                 self.cells[cell] = (char::from_u32(dots).unwrap_or(' '), color.on_default());
                 path.push(cell);
@@ -198,6 +221,7 @@ const MAX_WIDTH: usize = 100;
 const MIN_ROWS: usize = 12;
 /// Cells from one letter of a curve to the next.
 const LETTER_DISTANCE: usize = 16;
+const SHADE: char = '░';
 const DIM: Style = Style::new().dimmed();
 const PENS: [(char, AnsiColor); 8] = [
     ('a', AnsiColor::Cyan),

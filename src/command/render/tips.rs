@@ -4,6 +4,7 @@ use crate::api::{DiskFault, Fault, WriteReport};
 use crate::command::numbers::duration_literal;
 use crate::command::response::{PutResponse, Response};
 use crate::protocol::hlc::MAX_AHEAD;
+use crate::types::Time;
 
 /// A suggestion, which a session shows once.
 #[derive(Debug)]
@@ -38,7 +39,13 @@ pub fn tip(response: &Response) -> Option<Tip> {
             ("kill", format!("advance 5s gives the others time to notice; restart {node} brings it back"))
         }
         Response::ClientsStarted { options, .. } => {
-            ("clients", format!("they work while virtual time passes: advance {}", duration_literal(options.duration)))
+            // Their last requests end after their time is over. A load of keys ends by itself.
+            let long_enough = if options.duration == Time::NEVER {
+                Time(60 * Time::SECOND.0)
+            } else {
+                options.duration.plus(Time::SECOND)
+            };
+            ("clients", format!("they work while virtual time passes: advance {}", duration_literal(long_enough)))
         }
         Response::Faulted(report) if report.is_on => return of_fault(&report.fault),
         _ => return None,

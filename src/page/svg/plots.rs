@@ -48,8 +48,8 @@ impl Sheet {
         self.paragraph("bold", plot.title(), 78, ROW);
         self.y += 6.0;
         match plot {
-            Plot::Lines { x_label, scales, curves, marks, .. } => {
-                let layout = PlotLayout::new(*scales, curves, marks, 8);
+            Plot::Lines { x_label, scales, curves, marks, bands, .. } => {
+                let layout = PlotLayout::new(*scales, curves, marks, bands, 8);
                 self.legend(&layout);
                 self.curves(&layout, x_label);
             }
@@ -79,11 +79,14 @@ impl Sheet {
     fn curves(&mut self, layout: &PlotLayout, x_label: &str) {
         let left = LEFT + width(layout.y_ticks.iter().map(|(_, label)| label)) + GAP;
         let right = RIGHT - GAP;
-        // The label of each mark takes a row above the curves.
-        let bottom = self.y + ROW * layout.marks.len() as f64 + 16.0 + CURVES_HEIGHT;
+        // The label of each band and each mark takes a row above the curves.
+        let bottom = self.y + ROW * (layout.bands.len() + layout.marks.len()) as f64 + 16.0 + CURVES_HEIGHT;
         let x = |place: f64| left + place * (right - left);
         let y = |place: f64| bottom - place * CURVES_HEIGHT;
 
+        for (from, to, label) in &layout.bands {
+            self.band((x(*from), x(*to)), bottom, label);
+        }
         for (place, label) in &layout.y_ticks {
             self.stroke(&[(left, y(*place)), (right, y(*place))], if *place == 0.0 { AXIS } else { GRID }, 1.0, SOLID);
             self.body.text((left - GAP, y(*place)), "end dim", label);
@@ -96,12 +99,14 @@ impl Sheet {
             self.flag(x(*place), bottom, label);
         }
 
-        for ((_, places), (color, dashes)) in layout.curves.iter().zip(PENS) {
-            let points: Vec<Point> = places.iter().map(|place| (x(place.0), y(place.1))).collect();
-            self.stroke(&points, color, 2.5, dashes);
-            if points.len() <= MAX_DOTS {
-                for point in &points {
-                    self.body.dot(*point, 4.5, color);
+        for ((_, parts), (color, dashes)) in layout.curves.iter().zip(PENS) {
+            for places in parts {
+                let points: Vec<Point> = places.iter().map(|place| (x(place.0), y(place.1))).collect();
+                self.stroke(&points, color, 2.5, dashes);
+                if points.len() <= MAX_DOTS {
+                    for point in &points {
+                        self.body.dot(*point, 4.5, color);
+                    }
                 }
             }
         }
@@ -138,6 +143,15 @@ impl Sheet {
             self.flag(x(*length), bottom, label);
         }
         self.y = bottom;
+    }
+
+    /// Shades a span from the next row down to `bottom`. Its label begins with it, unless it would leave the picture.
+    fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
+        let y = self.row(ROW);
+        let (top, label) = (y - ROW / 2.0, clipped(label, 60));
+        let size = format!(r#"width="{:.1}" height="{:.1}""#, (to - from).max(1.0), bottom - top);
+        self.body.add(&format!(r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#));
+        self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);
     }
 
     /// Draws a line from the next row down to `bottom`, with its label on the side that has room.

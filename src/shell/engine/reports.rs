@@ -118,12 +118,11 @@ pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement
 
 pub fn benchmark<'a>(
     cluster: &mut EngineCluster,
+    clients: usize,
     runs: impl Iterator<Item = (&'a str, &'a ClientsReport)>,
 ) -> Response {
-    let mut clients = 0;
     let mut rows = Vec::new();
     for (workload, report) in runs {
-        clients = report.clients;
         for metrics in &report.operations {
             let OperationMetrics { name, ok, failed, indeterminate, p50, p99, .. } = *metrics;
             let time = |field, heading, time: Time| Figure::new(field, heading, time.0, timespan(time));

@@ -34,6 +34,7 @@ fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])], marks: &[(f64, &str)]) 
         scales: (Scale::Linear, scale),
         curves: curves.iter().map(|(name, points)| (name.to_string(), points.to_vec())).collect(),
         marks: marks.iter().map(|(x, label)| (*x, label.to_string())).collect(),
+        bands: Vec::new(),
     }
 }
 

@@ -9,6 +9,7 @@ fn sample(label: &str, value: f64) -> Findings {
         scales: (Scale::Linear, Scale::LogPercent),
         curves: vec![(text(), vec![(0.0, 1.0), (1.0, value), (2.0, 1e-4)]), (text(), Vec::new())],
         marks: vec![(value, text())],
+        bands: Vec::new(),
     };
     let bars = vec![(text(), value, text()), (text(), 2.0 * value, text())];
     let plots = vec![lines, Plot::Bars { title: text(), bars, limit: Some((value, text())) }];

@@ -163,7 +163,7 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
             }
             report
         });
-        return Ok(Response::ClientsEnded(report.await));
+        return Ok(Response::ClientsEnded(Box::new(report.await)));
     }
 
     let put = statement_keys(&command).filter(|(_, is_put)| *is_put);

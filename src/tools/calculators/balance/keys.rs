@@ -30,8 +30,7 @@ impl KeySource {
     /// Returns `None` if no keys were asked for.
     pub fn read(context: &QueryContext<'_>) -> Result<Option<KeySource>, CommandError> {
         let query = context.query;
-        let zipf =
-            query.value("--zipf", "a number from 0 to 5", |text| units::decimal(text).filter(|zipf| *zipf <= 5.0))?;
+        let zipf = query.value("--zipf", "a number from 0 to 5", units::exponent)?;
 
         let own = match query.text("--keys") {
             Some("session") => {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::StalenessModel;
-use crate::api::ClientsOptions;
+use crate::api::{ClientsOptions, Load};
 use crate::cluster::delays::Delays;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
@@ -83,7 +83,7 @@ fn compare_agrees_with_clients() {
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         cluster.set_latency(latency::read(PAUSES).unwrap());
         let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
-        let options = ClientsOptions { clients: 20, reads: 0.9, level: Some(level), duration: Time::SECOND };
+        let options = ClientsOptions { reads: 0.9, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
         cluster.start_clients(options).unwrap();
         cluster.advance(Time::SECOND);
         let metrics = cluster.metrics().operations;
@@ -105,7 +105,7 @@ fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
     let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
     cluster.set_latency(latency::read(spec).unwrap());
     let findings = ask_about(&cluster, "compare --trials 20k");
-    let options = ClientsOptions { clients: 20, reads: 0.0, level: Some(level), duration: Time::SECOND };
+    let options = ClientsOptions { reads: 0.0, level: Some(level), ..ClientsOptions::new(Load::Clients(20)) };
     cluster.start_clients(options).unwrap();
     cluster.advance(Time::SECOND);
     let metrics = cluster.metrics().operations;

@@ -1,0 +1,206 @@
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::api::{FaultSpan, ReadReport};
+
+const DRAWS: u64 = 100_000;
+
+fn success() -> OpReport {
+    OpReport::Read(ReadReport::default())
+}
+
+fn open_loop() -> ClientsOptions {
+    ClientsOptions::new(Load::Rate(1_000))
+}
+
+/// Plays requests that all succeed. Returns the attempts of each: the number of the key, and the size of a put's value.
+fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>> {
+    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut played = Vec::new();
+    while played.len() < requests as usize && !workload.is_over(Time(0)) {
+        let mut attempts = Vec::new();
+        let mut next = Some((workload.begin(Time(0), rng), Time(0)));
+        while let Some((request, _)) = next {
+            let (key, action) = workload.attempt(&request);
+            attempts.push((key["client:".len()..].parse().unwrap(), action.value().map(|value| value.len())));
+            next = workload.on_answer(request, Ok(&success()), Time(0), rng);
+        }
+        played.push(attempts);
+    }
+    played
+}
+
+/// Returns the share of each number among all.
+fn shares(numbers: impl Iterator<Item = u64> + Clone) -> BTreeMap<u64, f64> {
+    let one = 1.0 / numbers.clone().count() as f64;
+    let mut shares = BTreeMap::new();
+    numbers.for_each(|number| *shares.entry(number).or_default() += one);
+    shares
+}
+
+/// Allows four standard errors.
+#[track_caller]
+fn assert_share(found: f64, expected: f64) {
+    let error = (expected * (1.0 - expected) / DRAWS as f64).sqrt();
+    assert!((found - expected).abs() <= 4.0 * error + 1e-9, "{found}, not {expected}");
+}
+
+#[test]
+fn zipf_matches_its_definition() {
+    for (keys, zipf) in [(1, 0.99), (10, 0.0), (10, 0.5), (10, 1.0), (1_000, 0.99), (10, 1.5), (10, 5.0)] {
+        let played = play(ClientsOptions { keys, zipf, ..open_loop() }, DRAWS);
+        let shares = shares(played.iter().map(|attempts| attempts[0].0));
+        let weight = |key: u64| ((key + 1) as f64).powf(-zipf);
+        let total: f64 = (0..keys).map(weight).sum();
+        for key in (0..keys.min(10)).chain([keys - 1]) {
+            assert_share(shares.get(&key).copied().unwrap_or(0.0), weight(key) / total);
+        }
+        assert!(shares.keys().all(|key| *key < keys));
+    }
+}
+
+/// The sum of all weights is the constant `ZETAN` of YCSB's `ScrambledZipfianGenerator`.
+#[test]
+fn ycsb_has_its_hottest_keys() {
+    let played = play(ClientsOptions { keys: 1_000_000, ..ClientsOptions::of_ycsb(Load::Rate(1), Ycsb::C) }, DRAWS);
+    let mut shares: Vec<f64> = shares(played.iter().map(|attempts| attempts[0].0)).into_values().collect();
+    shares.sort_by(|a, b| b.total_cmp(a));
+    for (rank, share) in (1..=4).zip(shares) {
+        assert_share(share, f64::from(rank).powf(-0.99) / 26.469_028_201_783_02);
+    }
+}
+
+/// Compares with the files of YCSB, if `KVSIM_TEST_DATA` has them, and else with the table in its paper.
+#[test]
+fn ycsb_mixes_match_its_files() {
+    let in_paper = [
+        (Ycsb::A, "readproportion=0.5 updateproportion=0.5 requestdistribution=zipfian"),
+        (Ycsb::B, "readproportion=0.95 updateproportion=0.05 requestdistribution=zipfian"),
+        (Ycsb::C, "readproportion=1 requestdistribution=zipfian"),
+        (Ycsb::D, "readproportion=0.95 insertproportion=0.05 requestdistribution=latest"),
+        (Ycsb::F, "readproportion=0.5 readmodifywriteproportion=0.5 requestdistribution=zipfian"),
+    ];
+    for (ycsb, mix) in in_paper {
+        let text = match std::env::var("KVSIM_TEST_DATA") {
+            Ok(data) => ["workload_template", &ycsb.name().replace("ycsb-", "workload")]
+                .map(|name| std::fs::read_to_string(format!("{data}/ycsb/{name}")).unwrap())
+                .join("\n"),
+            Err(_) => format!("recordcount=1000 fieldcount=10 fieldlength=100 {mix}").replace(' ', "\n"),
+        };
+        // A workload's own lines come later, and replace those of the template.
+        let properties: BTreeMap<&str, &str> = text.lines().filter_map(|line| line.trim().split_once('=')).collect();
+        let number = |name| properties.get(name).map_or(0.0, |text| text.parse::<f64>().unwrap());
+
+        let options = ClientsOptions::of_ycsb(Load::Rate(1), ycsb);
+        assert_eq!(options.keys as f64, number("recordcount"));
+        let size = Some((number("fieldcount") * number("fieldlength")) as usize);
+        let mut newest = options.keys - 1;
+        let mut kinds = Vec::new();
+        let mut reads_of_newest = 0;
+        for attempts in play(options, DRAWS) {
+            kinds.push(match attempts[..] {
+                [(key, None)] if key <= newest => 0,
+                [(key, value)] if key <= newest && value == size => 1,
+                [(key, value)] if key == newest + 1 && value == size => 2,
+                [(read, None), (written, value)] if read == written && value == size => 3,
+                _ => panic!("{attempts:?}"),
+            });
+            reads_of_newest += u64::from(attempts == [(newest, None)]);
+            newest = newest.max(attempts[0].0);
+        }
+
+        let shares = shares(kinds.into_iter());
+        for (kind, name) in
+            (0..).zip(["readproportion", "updateproportion", "insertproportion", "readmodifywriteproportion"])
+        {
+            assert_share(shares.get(&kind).copied().unwrap_or(0.0), number(name));
+        }
+        assert_eq!(reads_of_newest > DRAWS / 12, properties["requestdistribution"] == "latest", "{ycsb:?}");
+    }
+}
+
+#[test]
+fn ycsb_load_writes_each_key_once() {
+    let played = play(ClientsOptions::of_ycsb(Load::Clients(1), Ycsb::Load), DRAWS);
+    assert_eq!(played, (0..1_000).map(|key| vec![(key, Some(1_000))]).collect::<Vec<_>>());
+}
+
+/// Lets every attempt of one request fail. Returns the waits before its retries.
+fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Time> {
+    let mut waits = Vec::new();
+    let mut request = workload.begin(Time(0), rng);
+    while let Some((next, wait)) = workload.on_answer(request, Err(&Error::NoNodes), Time(0), rng) {
+        request = next;
+        waits.push(wait);
+    }
+    waits
+}
+
+#[test]
+fn backoff_doubles_with_full_jitter() {
+    let options = ClientsOptions { retries: 3, backoff: Time(1_000), ..open_loop() };
+    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let waits: Vec<Vec<Time>> = (0..1_000).map(|_| fail(&mut workload, rng)).collect();
+    assert!(waits.iter().all(|waits| waits.len() == 3));
+    for (retry, limit) in [1_000, 2_000, 4_000].into_iter().enumerate() {
+        let all = || waits.iter().map(|waits| waits[retry].0);
+        assert!(all().min() < Some(limit / 50) && (limit * 49 / 50..limit).contains(&all().max().unwrap()));
+    }
+}
+
+#[test]
+fn successes_earn_retries() {
+    let options = ClientsOptions { retries: 100, retry_budget: Some(0.25), ..open_loop() };
+    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    for (successes, retries) in [(0, 10), (3, 0), (5, 2), (1_000, 10)] {
+        for _ in 0..successes {
+            let request = workload.begin(Time(0), rng);
+            workload.on_answer(request, Ok(&success()), Time(0), rng);
+        }
+        assert_eq!(fail(&mut workload, rng).len(), retries);
+    }
+}
+
+#[test]
+fn retried_request_counts_once() {
+    let options = ClientsOptions { reads: 0.0, retries: 1, ..open_loop() };
+    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() };
+    for second in [Ok(&success()), Err(&Error::NoNodes)] {
+        let request = workload.begin(Time(100), rng);
+        let (_, first_try) = workload.attempt(&request);
+        let (request, _) = workload.on_answer(request, Err(&timeout), Time(500), rng).unwrap();
+        assert_ne!(workload.attempt(&request).1.value(), first_try.value(), "a history needs unique values");
+        assert!(workload.on_answer(request, second, Time(900), rng).is_none());
+    }
+    workload.end_interval(Time::SECOND, None);
+
+    let ClientsReport { operations, total, .. } = workload.report(Time::SECOND);
+    let put = operations[0];
+    assert_eq!((put.ok, put.failed, put.indeterminate, put.max), (1, 0, 1, Time(800)));
+    assert_eq!((total.offered, total.attempts, total.successes, total.failures), (2, 4, 1, 1));
+}
+
+#[test]
+fn late_arrival_counts_in_its_interval() {
+    let options = ClientsOptions { every: Some(Time(600_000)), ..open_loop() };
+    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    workload.end_interval(workload.interval_end().unwrap(), None);
+    for at in [0, 599_999, 600_000] {
+        workload.begin(Time(at), rng);
+    }
+    workload.end_interval(workload.interval_end().unwrap(), None);
+    assert_eq!(workload.interval_end(), None);
+    let intervals = workload.report(Time::SECOND).intervals;
+    assert_eq!(Vec::from_iter(intervals.iter().map(|it| (it.to.0, it.offered))), [(600_000, 2), (1_000_000, 1)]);
+}
+
+#[test]
+fn fault_log_cuts_spans_to_the_run() {
+    let mut log = FaultLog::new(Time(100));
+    for (at, faults) in [(100, "a"), (110, "a b"), (120, "b"), (130, "b a"), (190, "b c")] {
+        log.update(Time(at), faults.split(' ').map(str::to_owned).collect());
+    }
+    let span = |fault: &str, from, to| FaultSpan { fault: fault.to_owned(), from: Time(from), to: Time(to) };
+    assert_eq!(log.until(Time(50)), [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]);
+}
