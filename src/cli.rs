@@ -19,6 +19,7 @@ use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcomma
 use clap_complete::Shell;
 
 use self::shared::{EngineChoice, SharedFlags};
+use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{FileAccess, escape, grammar, topics};
 use crate::engine::{EngineUrl, parse_prefix};
@@ -68,6 +69,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
         let access = FileAccess::of_script(Some(file), cli.shared.trust);
         let header = ScriptHeader::from_file(file, &access).map_err(invalid)?;
         cli.shared.default_to(header);
+    }
+    if let Some(CliCommand::Benchmark(benchmark::Flags { curve: Some(_), .. })) = cli.action {
+        cli.shared.capacity.capacity.get_or_insert(benchmark::Curve::DEFAULT_CAPACITY);
     }
     cli.check_values().map_err(invalid)?;
     cli.shared.capacity.validate().map_err(invalid)?;
@@ -231,7 +235,7 @@ impl Cli {
     /// Checks that the values of the flags go together.
     fn check_values(&self) -> Result<(), String> {
         let SharedFlags { nodes, replicas, vnodes, seed, save, recover, data_dir, .. } = &self.shared;
-        let SharedFlags { engine, set, connect, .. } = &self.shared;
+        let SharedFlags { engine, set, connect, capacity, format, .. } = &self.shared;
         let is_script = self.commands.is_some() || self.action.is_some();
         let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
         let problem = match &self.action {
@@ -245,6 +249,19 @@ impl Cli {
                 "several engines require a script that can be read again: kvsim run FILE, or -c"
             }
             _ if engine.len() > 1 && save.is_some() => "--save cannot be used with several engines",
+            Some(CliCommand::Benchmark(flags))
+                if flags.curve.is_none() && (save.is_some() || *capacity != CapacityFlags::default()) =>
+            {
+                "benchmark takes --save and the flags of busy nodes only with --curve"
+            }
+            Some(CliCommand::Benchmark(_))
+                if capacity.capacity.is_some_and(|rate| rate < benchmark::Curve::MIN_CAPACITY) =>
+            {
+                &format!("--curve requires a --capacity from {} to 1M", benchmark::Curve::MIN_CAPACITY)
+            }
+            Some(CliCommand::Benchmark(flags)) if flags.curve.is_some() && *format == benchmark::Format::Csv => {
+                "--curve cannot be used with --format csv: use json"
+            }
             Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
             Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
                 "--seed cannot be used with --seeds, --for, --minutes or --gate"

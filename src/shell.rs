@@ -45,7 +45,7 @@ use std::path::PathBuf;
 pub use self::check::check_history;
 use self::interrupt::CtrlC;
 pub use self::output::{OutputFormat, Printer, stdout_style};
-pub use self::query::run_query;
+pub use self::query::{run_curve, run_query};
 pub use self::real::{remove_prefix, run_connected, run_engines};
 pub use self::sandbox::{demo, lesson, save_seed};
 use self::script::Script;

@@ -54,6 +54,9 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
             shell::run_ui(&session(input), port.unwrap_or(0), !no_open)?
         }
+        CliCommand::Benchmark(flags @ benchmark::Flags { curve: Some(curve), .. }) => {
+            shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.as_deref(), format)?
+        }
         CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
         CliCommand::Simulate(flags) => {
             let config = CampaignConfig::new(&flags, shared.seed, shared.nodes, format == OutputFormat::Json);

@@ -85,7 +85,7 @@ pub(super) struct SharedFlags {
 
     /// Output format; json prints one object per line, csv is for benchmark only
     #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(benchmark::Format::ALL, benchmark::Format::name))]
-    format: benchmark::Format,
+    pub(super) format: benchmark::Format,
 
     /// Stop a script at its first error
     #[arg(long, global = true)]
@@ -130,7 +130,7 @@ impl SharedFlags {
         self.capacity = self.capacity.or(header.capacity);
     }
 
-    fn config(&self) -> ClusterConfig {
+    pub(super) fn config(&self) -> ClusterConfig {
         let defaults = ClusterConfig::default();
         ClusterConfig {
             replicas: self.replicas.unwrap_or(defaults.replicas),
@@ -218,9 +218,12 @@ impl SharedFlags {
     }
 
     pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
+        let is_by_nodes = flags.curve == Some(benchmark::Curve::Nodes);
         let defaults = benchmark::Settings::new(flags);
         let ClusterConfig { replicas: copies, vnodes, sync, seed, .. } = self.config();
-        let nodes = self.nodes.map_or(defaults.nodes, usize::from);
+        let nodes = self
+            .nodes
+            .map_or(if is_by_nodes { benchmark::Curve::DEFAULT_MAX_NODES } else { defaults.nodes }, usize::from);
         benchmark::Settings {
             nodes,
             copies,
@@ -255,7 +258,9 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         "lesson" => among("format save trust"),
         "ui" => !among("format bail"),
         // Its files are temporary, and each workload chooses its cache.
-        "benchmark" => among("nodes replicas vnodes sync consistency seed format"),
+        "benchmark" => {
+            is_of_queues || among("nodes replicas vnodes sync consistency seed format save hedge resend_budget")
+        }
         // The seeds choose everything else.
         "simulate" => among("seed nodes format save"),
         // It runs no cluster.
@@ -288,6 +293,8 @@ pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
                 "With --seed: save the run as a replay page (.html), events (.jsonl) or a picture (.svg)"
             }
             ("benchmark", "nodes") => "Number of nodes [default: 5]",
+            ("benchmark", "save") => "With --curve: save it as a page (.html) or a picture (.svg)",
+            ("benchmark", "capacity") => "With --curve: requests that each node serves per second [default: 1000]",
             ("check", "save") => "Save the verdict as a page (.html)",
             _ => return None,
         };

@@ -52,8 +52,16 @@ pub fn run(
 
 /// Returns the settings of a short benchmark, as close to `cluster` as possible.
 fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> benchmark::Settings {
-    let flags =
-        benchmark::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
+    let flags = benchmark::Flags {
+        workloads: vec![],
+        all: false,
+        curve: None,
+        ops,
+        keys: KEYS,
+        value_bytes: 100,
+        threads: 2,
+        in_flight: 1,
+    };
     let usual = benchmark::Settings { duration: WORKLOAD_DURATION, ..benchmark::Settings::new(flags) };
 
     let ClusterConfig { replicas: copies, vnodes, sync, levels, seed, .. } = *cluster.config();

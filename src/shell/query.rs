@@ -1,22 +1,53 @@
-//! Runs a query of [`crate::tools::calculators`], such as `compare`, as a command of the program.
+//! Runs a query of [`crate::tools::calculators`], such as `compare`, or a curve of the benchmark, as a command of the program.
 
 use std::io::ErrorKind;
+use std::path::Path;
 
 use super::save::SaveTarget;
-use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, editor};
+use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
+use crate::cluster::ClusterConfig;
+use crate::command::capacity_flags::CapacityFlags;
+use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response};
+use crate::tools::benchmark::{Curve, Settings};
 use crate::tools::calculators;
 
 /// Answers a query from the command line, without a session.
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
-    let mut output = Printer::standard(format, false);
     let interrupt = CtrlC::listen(None);
+    report(query.spec.name, calculators::answer(query, None, interrupt.flag()), target, format)
+}
 
-    let findings = match calculators::answer(query, None, interrupt.flag()) {
+/// Runs `kvsim benchmark --curve`, and perhaps saves it.
+pub fn run_curve(
+    curve: Curve,
+    config: &ClusterConfig,
+    settings: &Settings,
+    save: Option<&Path>,
+    format: OutputFormat,
+) -> Result<SessionStatus, ShellError> {
+    let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
+    let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
+    let interrupt = CtrlC::listen(None);
+    let findings = curve.measure(config, settings, &interrupt.flag());
+    let findings =
+        findings.map_err(|error| if error.is_interrupt() { demo::stopped("benchmark") } else { error.into() });
+    report("benchmark", findings, target, format)
+}
+
+/// Prints and saves the findings of the command `name`, or prints its error.
+fn report(
+    name: &'static str,
+    findings: Result<Findings, CommandError>,
+    target: Option<SaveTarget>,
+    format: OutputFormat,
+) -> Result<SessionStatus, ShellError> {
+    let mut output = Printer::standard(format, false);
+    let findings = match findings {
         Ok(findings) => findings,
         Err(error) => {
-            output.failure(Some(query.spec.name), &error, None);
+            output.failure(Some(name), &error, None);
             return Ok(match error {
                 CommandError::Stopped { .. } => SessionStatus::Interrupted,
                 CommandError::Usage(_) => SessionStatus::WrongArguments,
@@ -28,7 +59,7 @@ pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, S
     // Both are tried before either error is returned, so that one failure does not lose the findings.
     let saved = target.map(|target| target.write_findings(&findings));
     let response = Response::Findings(Box::new(findings));
-    let printed = output.answer(query.spec.name, &response);
+    let printed = output.answer(name, &response);
     if let Some(saved) = saved {
         output.answer_as_note(&saved?);
     }

@@ -114,12 +114,6 @@ impl SaveTarget {
         confirm: impl FnOnce(&str) -> bool,
     ) -> Result<Option<SaveTarget>, CommandError> {
         let Some(path) = query.text("--save").map(Path::new) else { return Ok(None) };
-        if !["html", "svg"].contains(&&*extension(path)) {
-            let endings = "use the extension .html (a page) or .svg (a picture)";
-            return Err(not_written(path, "a result cannot be saved in this format", endings));
-        }
-        check_outside(path, data_dir)?;
-
         let mut words = vec![prompt.to_owned(), query.spec.name.to_owned()];
         words.extend(query.arguments.iter().map(|argument| escape::word(argument.as_bytes())));
         for (name, value) in query.flags.iter().filter(|(name, _)| !["--save", "--threads"].contains(name)) {
@@ -128,7 +122,22 @@ impl SaveTarget {
                 words.push(escape::word(value.as_bytes()));
             }
         }
-        Ok(Some(SaveTarget { command: words.join(" "), ..SaveTarget::new(path, REMOVE_IT, confirm)? }))
+        SaveTarget::of_findings(path, words.join(" "), data_dir, confirm).map(Some)
+    }
+
+    /// Checks the file for the findings of `command`.
+    pub fn of_findings(
+        path: &Path,
+        command: String,
+        data_dir: Option<&Path>,
+        confirm: impl FnOnce(&str) -> bool,
+    ) -> Result<SaveTarget, CommandError> {
+        if !["html", "svg"].contains(&&*extension(path)) {
+            let endings = "use the extension .html (a page) or .svg (a picture)";
+            return Err(not_written(path, "a result cannot be saved in this format", endings));
+        }
+        check_outside(path, data_dir)?;
+        Ok(SaveTarget { command, ..SaveTarget::new(path, REMOVE_IT, confirm)? })
     }
 
     /// Saves a session. After an error there is no new file, and an old one is unchanged.

@@ -20,6 +20,7 @@
 //! Tests: `tools/benchmark/tests.rs`; `tests/cli/benchmark.rs` checks the formats, `tests/embedded/durability.rs` that counted writes
 //! reach the files.
 
+mod curves;
 mod dataset;
 mod embedded;
 mod flags;
@@ -33,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-pub use flags::{Flags, Format, Settings, Workload};
+pub use flags::{Curve, Flags, Format, Settings, Workload};
 use indicatif::{ProgressBar, ProgressStyle};
 use tempfile::TempDir;
 

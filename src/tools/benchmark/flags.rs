@@ -19,6 +19,10 @@ pub struct Flags {
     #[arg(long, conflicts_with = "workloads")]
     pub all: bool,
 
+    /// Instead, draw a curve of simulated nodes that get busy, in virtual time
+    #[arg(long, value_enum, conflicts_with_all = ["workloads", "all", "ops", "threads", "in_flight"])]
+    pub curve: Option<Curve>,
+
     /// Operations per workload [default: as many as fit in 2.5 seconds]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: Option<u64>,
@@ -77,6 +81,17 @@ named_enum! {
         SimulatedCas = "simulated_cas",
         /// Log records read at startup
         Recovery = "recovery",
+    }
+}
+
+named_enum! {
+    /// A figure of the simulated cluster as a function of another.
+    #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Curve {
+        /// Throughput against the number of nodes, up to --nodes (48)
+        Nodes = "nodes",
+        /// Latency against the offered load
+        Load = "load",
     }
 }
 

@@ -1,0 +1,216 @@
+//! `kvsim benchmark --curve`: throughput against the number of nodes, and latency against load.
+//!
+//! Unlike the rest of the benchmark, these figures are in virtual time. They follow from the nodes'
+//! [`Capacity`](crate::cluster::Capacity), and are the same on every machine. Each point has a new simulated cluster, whose
+//! clients send half puts and half gets.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use indicatif::ProgressBar;
+
+use super::flags::{Curve, Settings};
+use crate::api::workload::MAX_RATE;
+use crate::api::{ClientsOptions, Error, Load, LoadInterval, StorageError, Ycsb};
+use crate::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
+use crate::command::capacity_flags::CapacityFlags;
+use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
+use crate::command::numbers::{counted, grouped, percent, plural, timespan};
+use crate::types::Time;
+
+impl Curve {
+    /// The default of `--capacity`.
+    pub const DEFAULT_CAPACITY: u64 = 1_000;
+    /// The least `--capacity`. Below it, a queue of a few requests is as long as their timeout.
+    pub const MIN_CAPACITY: u64 = 100;
+    /// The default of `--nodes` for [`Curve::Nodes`].
+    pub const DEFAULT_MAX_NODES: usize = 48;
+
+    /// Measures the curve on clusters like `config`, which must have a capacity. Of `settings` it takes the nodes, the keys
+    /// and the size of values. Setting `stop` ends it with an [interrupt](Error::is_interrupt).
+    pub fn measure(self, config: &ClusterConfig, settings: &Settings, stop: &AtomicBool) -> Result<Findings, Error> {
+        let experiment = Experiment { config, settings, stop, progress: ProgressBar::new(0) };
+        let findings = match self {
+            Curve::Nodes => experiment.throughput_by_nodes(),
+            Curve::Load => experiment.latency_by_load(),
+        };
+        experiment.progress.finish_and_clear();
+        findings
+    }
+}
+
+struct Experiment<'a> {
+    config: &'a ClusterConfig,
+    settings: &'a Settings,
+    stop: &'a AtomicBool,
+    /// Counts the points. It is shown on a terminal only.
+    progress: ProgressBar,
+}
+
+impl Experiment<'_> {
+    fn throughput_by_nodes(&self) -> Result<Findings, Error> {
+        let most = self.settings.nodes;
+        let doubled = std::iter::successors(Some(3), |nodes| Some(2 * nodes));
+        let fewer = [1, 2].into_iter().chain(doubled).take_while(|nodes| *nodes < most);
+        // A level that needs more replicas than there are nodes would fail every request.
+        let sizes: Vec<usize> =
+            fewer.filter(|nodes| self.settings.level.need(*nodes) <= *nodes).chain([most]).collect();
+        self.progress.set_length(sizes.len() as u64);
+
+        let mut points = Vec::new();
+        for nodes in sizes {
+            points.push((nodes, self.saturate(nodes)?));
+        }
+        let rows = points.iter().map(|(nodes, run)| {
+            let per_node = Figure::number("per_node", "per\nnode", run.goodput() / *nodes as f64);
+            vec![Figure::count("nodes", "nodes", *nodes as u64), goodput(run), per_node, failures(run), busiest(run)]
+        });
+        let curve = points.iter().map(|(nodes, run)| (*nodes as f64, run.goodput())).collect();
+        let plot = plot(["requests per second", "nodes"], Scale::Linear, vec![(String::new(), curve)]);
+
+        let throughput = points.last().map_or(0.0, |(_, run)| run.goodput());
+        let mut findings = self.findings(self.throughput_of(most, throughput) + ".", rows.collect(), plot);
+        findings
+            .remarks
+            .insert(0, "A put needs all its replicas, so nodes add little until they outnumber those.".to_owned());
+        findings.remarks.extend(limited_by_clients(points.iter().map(|(_, run)| run)));
+        Ok(findings)
+    }
+
+    fn latency_by_load(&self) -> Result<Findings, Error> {
+        self.progress.set_length(1 + LOADS.len() as u64);
+        let nodes = self.settings.nodes;
+        let saturated = self.saturate(nodes)?;
+
+        let mut points = Vec::new();
+        for load in LOADS {
+            let rate = ((saturated.goodput() * load) as usize).clamp(1, MAX_RATE);
+            let duration = Time(REQUESTS_PER_LOAD * Time::SECOND.0 / rate as u64).min(MAX_DURATION);
+            points.push((rate, self.run(nodes, Load::Rate(rate), duration)?));
+        }
+        let latency = |field, heading, time: Option<Time>| {
+            Figure::new(field, heading, time.map(|time| time.0), time.map_or("-".to_owned(), timespan))
+        };
+        let rows = points.iter().map(|(rate, run)| {
+            let (p50, p99) = (latency("p50_us", "p50", run.p50), latency("p99_us", "p99", run.p99));
+            vec![
+                Figure::count("offered", "offered\nper second", *rate as u64),
+                goodput(run),
+                failures(run),
+                p50,
+                p99,
+                busiest(run),
+            ]
+        });
+        let curve = |name: &str, of: fn(&LoadInterval) -> Option<Time>| {
+            let point = |(rate, run): &(usize, LoadInterval)| Some((*rate as f64, of(run)?.0 as f64 / 1_000.0));
+            (name.to_owned(), points.iter().filter_map(point).collect())
+        };
+        let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
+        let plot = plot(["latency of successes, in ms", "offered requests per second"], Scale::Log, curves);
+
+        let headline = self.throughput_of(nodes, saturated.goodput()) + ", and latency rises well before that.";
+        let mut findings = self.findings(headline, rows.collect(), plot);
+        let each = counted(REQUESTS_PER_LOAD, "request");
+        findings
+            .remarks
+            .insert(0, format!("Each row has up to {each}. Beyond the limit, a longer run has longer queues."));
+        findings.remarks.extend(limited_by_clients([&saturated].into_iter()));
+        Ok(findings)
+    }
+
+    /// Runs enough closed-loop clients to keep the busiest node busy.
+    fn saturate(&self, nodes: usize) -> Result<LoadInterval, Error> {
+        let cost = self.config.capacity.map_or(0, |capacity| capacity.mean_cost(self.settings.value_bytes).0).max(1);
+        let per_node = (QUEUED_WORK.0 / cost).max(1) as usize;
+        let duration = Time(cost * REQUESTS_PER_NODE).clamp(MIN_DURATION, MAX_DURATION);
+        self.run(nodes, Load::Clients((per_node * nodes).min(MAX_CLIENTS)), duration)
+    }
+
+    fn run(&self, nodes: usize, load: Load, duration: Time) -> Result<LoadInterval, Error> {
+        let (mut cluster, _) = Cluster::open(ClusterConfig { nodes, ..self.config.clone() }, Backing::Memory)?;
+        cluster.keep_only_counts();
+        let (keys, value_size) = (self.settings.keys.into(), self.settings.value_bytes);
+
+        // Otherwise a read costs the same whether it finds a value or not.
+        if self.config.capacity.is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Time(0)) {
+            let load = ClientsOptions::of_ycsb(Load::Clients(nodes.min(MAX_CLIENTS)), Ycsb::Load);
+            self.play(&mut cluster, ClientsOptions { keys, value_size, ..load })?;
+        }
+        let total =
+            self.play(&mut cluster, ClientsOptions { keys, value_size, duration, ..ClientsOptions::new(load) })?;
+        self.progress.inc(1);
+        Ok(total)
+    }
+
+    fn play(&self, cluster: &mut Cluster, options: ClientsOptions) -> Result<LoadInterval, Error> {
+        cluster.start_clients(options)?;
+        while !self.stop.load(Ordering::Relaxed) && cluster.step() {
+            if let Some(report) = cluster.take_clients() {
+                return Ok(report.total);
+            }
+        }
+        Err(StorageError::Interrupted.into())
+    }
+
+    fn throughput_of(&self, nodes: usize, throughput: f64) -> String {
+        let verb = if nodes == 1 { "serves" } else { "serve" };
+        format!("{} {verb} {} requests per second", plural(nodes, "simulated node"), grouped(throughput.round() as u64))
+    }
+
+    fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
+        let Settings { copies, level, keys, value_bytes, .. } = *self.settings;
+        let assumptions = format!(
+            "Virtual time, with{}. {}, consistency {}; half puts and half gets on {} with values of {}. kvsim guide load \
+             says what the model leaves out.",
+            CapacityFlags::of(self.config),
+            plural(copies.into(), "replica"),
+            level.name(),
+            counted(keys.into(), "key"),
+            counted(value_bytes as u64, "byte"),
+        );
+        let tables = vec![FigureTable { field: "rows", title: String::new(), key_columns: 1, rows }];
+        Findings { headline, tables, plots: vec![plot], remarks: vec![assumptions], ..Findings::default() }
+    }
+}
+
+fn goodput(run: &LoadInterval) -> Figure {
+    Figure::number("goodput", "goodput\nper second", run.goodput())
+}
+
+fn failures(run: &LoadInterval) -> Figure {
+    Figure::count("failures", "failures", run.failures)
+}
+
+fn busiest(run: &LoadInterval) -> Figure {
+    Figure::new("utilisation", "busiest\nnode", utilisation(run), percent(utilisation(run)))
+}
+
+fn utilisation(run: &LoadInterval) -> f64 {
+    run.busiest.as_ref().map_or(0.0, |busiest| busiest.utilisation)
+}
+
+/// Returns a remark if one of the runs has not kept any node busy.
+fn limited_by_clients<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
+    let rate = grouped(MAX_RATE as u64);
+    let remark =
+        format!("The clients were the limit where no node was near 100 % busy: they send at most {rate} per second.");
+    runs.any(|run| utilisation(run) < 0.9).then_some(remark)
+}
+
+/// `labels` are those of the vertical and the horizontal axis.
+fn plot(labels: [&str; 2], scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>) -> Plot {
+    let [title, x_label] = labels.map(str::to_owned);
+    Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, marks: Vec::new(), bands: Vec::new() }
+}
+
+/// The offered loads, as shares of the most that the cluster serves.
+const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
+/// A hundred of them are above the 99th percentile.
+const REQUESTS_PER_LOAD: u64 = 10_000;
+/// The requests that the busiest node serves while its throughput is measured.
+const REQUESTS_PER_NODE: u64 = 2_000;
+/// Each node gets so many clients that their requests take this long. That hides the network's delay.
+const QUEUED_WORK: Time = Time(10_000);
+/// The bounds of a run. The first requests must be a small part of it, and idle nodes cost time too.
+const MIN_DURATION: Time = Time(500_000);
+const MAX_DURATION: Time = Time(60 * Time::SECOND.0);
