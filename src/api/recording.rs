@@ -139,6 +139,8 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         hints: Option<BTreeMap<Label, u64>>,
     },
+    /// The number of requests that wait at each node. Nodes without any are left out.
+    Queues { lengths: BTreeMap<Label, usize> },
     /// The last records of a node's write-ahead log.
     Log { node: Label, total: usize, continues: bool, records: Vec<LogRecord> },
     /// An operation begins.

@@ -16,8 +16,17 @@ pub(super) struct StateRecorder {
     nodes: BTreeMap<NodeId, RecordedEvent>,
     figures: BTreeMap<NodeId, RecordedEvent>,
     views: BTreeMap<Label, NodeView>,
+    queues: QueueSamples,
     pub figures_limit: RateLimit,
     pub views_limit: RateLimit,
+}
+
+/// The lengths of the queues change with every request, so they are sampled. The samples get rarer as they get more.
+#[derive(Debug, Default)]
+struct QueueSamples {
+    last: Option<RecordedEvent>,
+    count: u64,
+    next: Time,
 }
 
 /// A token bucket that limits the bytes recorded of something which can change all the time.
@@ -94,9 +103,31 @@ impl StateRecorder {
         });
     }
 
+    /// Records the lengths of the queues, if they have changed and a sample is due.
+    #[cold]
+    fn record_queues(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
+        let samples = &mut self.queues;
+        if world.now < samples.next && !(is_forced && samples.count < MAX_FORCED_SAMPLES) {
+            return;
+        }
+        let doublings = (samples.count / SAMPLES_PER_DOUBLING).min(u32::BITS.into());
+        samples.next = world.now.plus(Time(MIN_INTERVAL.0 << doublings));
+
+        let busy = world.nodes.values().filter(|host| host.queue.len() > 0);
+        let event =
+            RecordedEvent::Queues { lengths: busy.map(|host| (host.label.clone(), host.queue.len())).collect() };
+        if let Some(event) = if_new(samples.last.replace(event.clone()), event) {
+            samples.count += 1;
+            tape.keep(world.now, [event]);
+        }
+    }
+
     /// Records the figures and views that have changed, as often as their limits allow.
     pub fn record_details(&mut self, world: &World, tape: &mut Tape, is_forced: bool) {
         self.record_figures(world, tape, is_forced);
+        if world.config.capacity.is_some() {
+            self.record_queues(world, tape, is_forced);
+        }
 
         let label = |id| world.shared_label(id);
         self.views_limit.run(world.now, is_forced, || {
@@ -144,3 +175,6 @@ const MICROS_PER_BYTE: u64 = 15_000;
 const BURST_BYTES: u64 = 30_000;
 const MIN_INTERVAL: Time = Time(20_000);
 const MAX_FORCED_BYTES: u64 = 500_000;
+/// The queues have a sample every 20 ms for two busy seconds, and about a thousand samples in ten busy minutes.
+const SAMPLES_PER_DOUBLING: u64 = 100;
+const MAX_FORCED_SAMPLES: u64 = 1_000;

@@ -199,6 +199,20 @@ pageTest("a saved lesson stops at its question, and says that exercises need kvs
   await assertAccessible(page);
 });
 
+pageTest("an overload shows its queue and its plots", async (page) => {
+  const load = "clients --rate 250 --for 4s --every 500ms; advance 1s; slow node1 2x; advance 1s; heal; advance 3500ms";
+  const flags = ["--nodes", "1", "--capacity", "100", "-c", `${load}; metrics`];
+  const { queued } = json(...flags).at(-1).queues;
+  await openAtEnd(page, save(...flags));
+  await shows(page, ".node .queue", `${queued - 1} queued`);
+  await page.locator(".node").click();
+  await shows(page, ".details", `${queued - 1} requests`);
+  await page.keyboard.press("Escape");
+  const plots = eventsOf(save(...flags)).flatMap((event) => event.plots ?? []);
+  assert.equal(plots.filter(({ svg }) => svg.includes("slow node1 2x")).length, 2);
+  await assertAccessible(page);
+});
+
 pageTest("a page has a chapter for each cluster", async (page) => {
   await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../shell/demo/lessons.kvsim", import.meta.url))));
   const first = await page.title();

@@ -14,6 +14,8 @@ export interface Node {
   figures?: Entry<"figures">;
   /** The number of hints for each other node. */
   hints: Map<string, number>;
+  /** The number of requests that wait, if nodes have a capacity. */
+  queue?: number;
 }
 
 export interface Cluster {
@@ -52,6 +54,7 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
   const cluster: Cluster = { nodes: [], samples: [] };
   const nodes = new Map<string, Node>();
   let keyBeforeCommand: Text | undefined;
+  let queues: Entry<"queues"> | undefined;
   const node = (name: string) => {
     if (!nodes.has(name)) nodes.set(name, { name, vnodes: 0, state: "up", faults: [], hints: new Map() });
     return nodes.get(name)!;
@@ -88,6 +91,9 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
       case "figures":
         Object.assign(node(event.node), { figures: event, hints: new Map(Object.entries(event.hints ?? {})) });
         break;
+      case "queues":
+        queues = event;
+        break;
       case "hint": {
         const { hints } = node(event.node);
         const count = (hints.get(event.target) ?? 0) + (event.what === "kept" ? 1 : -1);
@@ -101,6 +107,9 @@ export function clusterAt({ run, featured }: Playback, index: number, paused: bo
     Object.assign(node(name), { vnodes, hue: hue ?? undefined });
   }
   cluster.nodes.sort((a, b) => byName(a.name, b.name));
+  // A map, because a node may be called "constructor".
+  const lengths = queues && new Map(Object.entries(queues.lengths));
+  for (const node of cluster.nodes) node.queue = lengths && (isDown(node) ? 0 : (lengths.get(node.name) ?? 0));
   // A real node tells only its own beliefs. They then decide for the other nodes too.
   const known = cluster.nodes.find(({ beliefs }) => beliefs)?.beliefs;
   for (const node of cluster.nodes) node.leader = !isDown(node) && (node.beliefs ?? known)?.leader === node.name;

@@ -66,6 +66,7 @@ function Figures({ node }: { node: Node }) {
       facts={{
         State: condition(node),
         Ring: counted(node.vnodes, "virtual node") + (share ? `, primary for ${share}` : ""),
+        Queue: node.queue !== undefined && counted(node.queue, "request"),
         Copies: figures !== undefined && number(figures.keys),
         Log: figures && counted(figures.log_bytes, "byte"),
         Hints: hints || ((data.mode !== "watch" || figures?.hints) && "none"),

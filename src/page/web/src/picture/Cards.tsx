@@ -1,7 +1,7 @@
 // The nodes. They are buttons, so that a keyboard reaches them.
 import { computed, type ReadonlySignal } from "@preact/signals";
 import { isDown, type Node } from "../model/cluster";
-import { copies, counted } from "../model/text";
+import { copies, counted, number } from "../model/text";
 import { Badge, Chip, classes } from "../panels/parts";
 import { cluster, index, run } from "../player";
 import { arcs, focus, hueOf, isQuorumDraft, operation } from "../scene";
@@ -58,6 +58,7 @@ function appearance(node: Node) {
     faulty: faults.length > 0 || !["up", "joining", "leaving"].includes(state),
     load: loadOf(node),
     hints: [...node.hints.values()].reduce((sum, count) => sum + count, 0),
+    queue: node.queue ? `${number(node.queue)} queued` : undefined,
     ...holding(name),
   };
 }
@@ -106,8 +107,8 @@ export function Cards({ layout }: { layout: ReadonlySignal<Layout> }) {
 
 const fill = ({ load }: Appearance) => ({ "--fill": (load?.size ?? 0) / largest.value });
 
-function attributes({ name, down, faulty, condition, leader, rank, value, load }: Appearance, size: string) {
-  const facts = [condition || "up", leader && "leader", rank && `${rank} replica`, load?.text];
+function attributes({ name, down, faulty, condition, leader, rank, value, load, queue }: Appearance, size: string) {
+  const facts = [condition || "up", leader && "leader", rank && `${rank} replica`, queue, load?.text];
   return {
     class: `node ${size} ${classes({ down, faulty, leader, replica: rank, selected: isSelected(name) })}`,
     title: [name, ...facts, value && `holds ${value.text}`].filter(Boolean).join(", "),
@@ -130,6 +131,7 @@ function Face({
   condition,
   load,
   hints,
+  queue,
   value,
   overwritten,
 }: Appearance) {
@@ -147,7 +149,8 @@ function Face({
         </span>
         <span class="line">
           {condition && <b class="condition">{condition}</b>}
-          {!down && load && !condition && !hints && <span class={`bar h${hue ?? 0}`} />}
+          {queue && <b class="queue">{queue}</b>}
+          {!down && load && !condition && !hints && !queue && <span class={`bar h${hue ?? 0}`} />}
           {!down && load && <span class="count">{load.text}</span>}
           {hints > 0 && <b>{counted(hints, "hint")}</b>}
         </span>
