@@ -85,6 +85,8 @@ impl Cluster {
             (Probe::Cleared, u64::from(world.topology.record().cleared_before > Version::ZERO)),
             (Probe::LostToSkew, checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, checkers.values.stale),
+            (Probe::QueueFull, world.queue_counts().overflowed),
+            (Probe::RequestShed, world.queue_counts().shed),
         ];
         counted.into_iter().filter(|(_, count)| *count > 0).chain(watcher.probes.clone()).collect()
     }

@@ -172,7 +172,7 @@ impl Cluster {
         HealReport { ended, lost: loss_reports(&self.world, lost.iter()), notes }
     }
 
-    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.
+    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches, overload and corrupt gossip.
     pub(crate) fn end_campaign_faults(&mut self) {
         self.world.end_campaign_faults(&mut self.observers);
     }

@@ -93,6 +93,10 @@ named_enum! {
         ReadRepairAlone = "only read repair",
         /// One pass of anti-entropy alone did.
         RepairAlone = "only repair",
+        /// A request found the queue of its node full.
+        QueueFull = "queue full",
+        /// A queued request was dropped because its operation was too old.
+        RequestShed = "request shed",
     }
 }
 

@@ -22,6 +22,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
+use super::capacity::Capacity;
 use super::event::SimEvent;
 use super::observation::{LossCause, Observation, Sink};
 use super::trap::{Trap, TrapEffect};
@@ -37,6 +38,8 @@ use crate::types::{NodeId, Partition, Time};
 const SLOW_DISK: f64 = 100.0;
 /// The number of messages that can wait for a paused process. As with a full socket buffer, later ones are lost.
 const MAX_WAITING: usize = 10_000;
+/// The requests per second of a node while a campaign heals. No work of the healing keeps it busy for long.
+const AMPLE_CAPACITY: u64 = 20_000;
 
 /// The faults that are on.
 #[derive(Debug, Default)]
@@ -457,6 +460,8 @@ impl World {
     pub(crate) fn end_campaign_faults(&mut self, sink: &mut impl Sink) {
         self.faults.traps.clear();
         self.config.rare_branches = false;
+        // Overload ends like any other fault. Requests still pass through the queues.
+        self.config.capacity = self.config.capacity.map(|_| Capacity::new(AMPLE_CAPACITY));
         for node in self.nodes.running_mut() {
             node.set_rare_branches(false);
         }

@@ -10,6 +10,7 @@ use super::seed_run::{SeedOutcome, Violation};
 use super::story::Story;
 use super::{CampaignConfig, CampaignStatus, runner::Campaign};
 use crate::cluster::{ClusterConfig, Probe};
+use crate::command::capacity_flags::CapacityFlags;
 use crate::command::numbers::{counted, grouped, timespan};
 use crate::command::render::{self, TextWriter};
 use crate::command::wrap::fold;
@@ -132,7 +133,8 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         Some(Mechanism::ReadRepair | Mechanism::Repair) => ", without hints and periodic repair",
         None => "",
     };
-    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{only}"));
+    let capacity = CapacityFlags::of(&small.config);
+    page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}{capacity}{only}"));
     page.line("");
 
     let planned = run.step_times.iter().zip(&small.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));

@@ -10,7 +10,7 @@ use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan}
 use super::profile::Profile;
 use super::{transactions, updates};
 use crate::api::{Fault, HealScope};
-use crate::cluster::{Trap, TrapEffect};
+use crate::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
 use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
 
@@ -19,6 +19,10 @@ impl SeedPlan {
     pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
         let mut plan = SeedPlan::draw_plain(seed, profile, nodes, ops);
         vary(&mut plan, profile);
+        let rng = &mut RngStreams::new(seed).stream("capacity");
+        if rng.below(4) == 0 {
+            limit_capacity(&mut plan, rng);
+        }
         plan
     }
 }
@@ -63,6 +67,29 @@ fn vary(plan: &mut SeedPlan, profile: Profile) {
         1 => rely_on(plan, Mechanism::Repair),
         2..=4 if suits_hints => rely_on(plan, Mechanism::Hints),
         _ => {}
+    }
+}
+
+/// Makes the nodes busy. A plan sends 50 to 5,000 requests per second, so some seeds are overloaded and others are not.
+fn limit_capacity(plan: &mut SeedPlan, rng: &mut Rng) {
+    let ms = |ms: u64| Time(ms * 1_000);
+    let usual = Capacity::new(pick(rng, &[200, 1_000, 5_000, 20_000]));
+    plan.config.capacity = Some(Capacity {
+        service: pick(rng, &ServiceTime::ALL),
+        // An entry takes about a millisecond.
+        bandwidth: pick(rng, &[None, Some(ENTRY_BYTES as u64 * 1_000)]),
+        miss_cost: pick(rng, &[ms(0), ms(2)]),
+        queue: pick(rng, &[2, 16, usual.queue, usual.queue]),
+        shed: pick(rng, &[None, None, Some(ms(20)), Some(ms(900))]),
+        ..usual
+    });
+
+    let resends = &mut plan.config.resends;
+    resends.hedge = pick(rng, &[resends.hedge, resends.hedge, resends.hedge, Some(ms(1)), Some(ms(200)), None]);
+    resends.budget = pick(rng, &[resends.budget, resends.budget, resends.budget, None]);
+    // The reads of a lone quorum must get past the nodes that stay out.
+    if resends.hedge.is_none() {
+        plan.outage = None;
     }
 }
 
