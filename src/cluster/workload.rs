@@ -37,6 +37,8 @@ pub(super) struct WorkloadState {
     ended: Option<ClientsReport>,
     /// The number of runs so far.
     runs: u64,
+    /// The number of the last run that has ended, and its successes per second.
+    last_goodput: Option<(u64, f64)>,
 }
 
 impl WorkloadState {
@@ -205,6 +207,16 @@ impl Cluster {
         self.workload.ended.take()
     }
 
+    /// Returns the number of runs of simulated clients that have been started.
+    pub(crate) fn client_runs(&self) -> u64 {
+        self.workload.runs
+    }
+
+    /// Returns the successes per second of the last run that has ended, unless it is one of the first `earlier_runs`.
+    pub(crate) fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
+        self.workload.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
+    }
+
     /// Makes each simulated client end after the answer that it waits for.
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
@@ -302,6 +314,7 @@ impl Cluster {
         report.stale = Some(clients.stale);
         report.total.busiest = clients.busiest;
         report.faults = self.observers.faults.take().map(|log| log.until(report.total.to)).unwrap_or_default();
+        self.workload.last_goodput = Some((self.workload.runs, report.total.goodput()));
         match clients.waiter {
             Some(waiter) => drop(waiter.send(report)),
             None => self.workload.ended = Some(report),

@@ -9,7 +9,7 @@ use kvsim::internals::demo::{self, ChapterStep};
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
-pub(crate) const SOLUTIONS: [(&str, &str); 15] = [
+pub(crate) const SOLUTIONS: [(&str, &str); 18] = [
     ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
@@ -34,6 +34,12 @@ pub(crate) const SOLUTIONS: [(&str, &str); 15] = [
     ("advance 1s; restart node2", "get apple; repair"),
     ("incr visits", "get visits"),
     ("begin; mput ann 50 bob 140; commit", "begin; mput ann 50 bob 140; abort"),
+    (
+        "addnode a; addnode b; addnode c; addnode d; clients 60 --mix 100/0; advance 2s",
+        "addnode a; clients 200 --mix 0/100; advance 2s",
+    ),
+    ("clients 60 --keys 50; advance 2s", "addnode a; addnode b; clients 60 --keys 1; advance 2s"),
+    ("kill node1; advance 2s; restart node1; advance 5s", "addnode node2; advance 20s"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\

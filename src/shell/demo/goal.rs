@@ -24,6 +24,7 @@ enum Measure {
     Gauge(fn(&Cluster) -> usize),
     Moved,
     LargestShare,
+    Goodput,
     Leader,
     /// The primary of a key.
     Primary(String),
@@ -52,12 +53,17 @@ const COUNTERS: [NamedCounter; 10] = [
 pub struct Baseline {
     counters: [u64; COUNTERS.len()],
     copies: BTreeSet<(Vec<u8>, String)>,
+    client_runs: u64,
 }
 
 impl Baseline {
     /// Measures the present state. The cluster must be recording.
     pub fn of(cluster: &Cluster) -> Baseline {
-        Baseline { counters: COUNTERS.map(|(.., count)| count(cluster)), copies: copies(cluster) }
+        Baseline {
+            counters: COUNTERS.map(|(.., count)| count(cluster)),
+            copies: copies(cluster),
+            client_runs: cluster.client_runs(),
+        }
     }
 
     /// Returns the percentage of the baseline's copies that are on another node now.
@@ -94,6 +100,7 @@ impl ExerciseGoal {
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
+            ["goodput"] => (Measure::Goodput, "goodput of the last clients that have ended".to_owned()),
             ["leader"] => (Measure::Leader, "leader".to_owned()),
             ["primary", "of", key] => (Measure::Primary(key.to_owned()), measure.join(" ")),
             ["value", "of", key, "on", node] => (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" ")),
@@ -150,6 +157,7 @@ impl Measure {
                 let largest = cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?;
                 format!("{:.1}%", 100.0 * largest)
             }
+            Measure::Goodput => format!("{:.0}", cluster.goodput_after(baseline.client_runs)?),
             Measure::Leader => cluster.leader().leader?,
             Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
             Measure::Value(key, node) => {
