@@ -6,6 +6,7 @@
 
 mod basics;
 mod campaigns;
+mod capacity;
 mod clients;
 mod clocks;
 mod crashes;

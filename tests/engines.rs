@@ -50,6 +50,29 @@ fn serves_the_prompt(engine: &str) {
     assert_eq!(verdict["linearizable"], true);
     assert!(verdict["keys"].as_u64().unwrap() > 21, "the clients have added keys: {verdict}");
     runs_conditional_writes(engine);
+    runs_an_open_loop(engine);
+}
+
+/// The arrivals do not depend on the answers, so their number is known however slow the machine is.
+fn runs_an_open_loop(engine: &str) {
+    let load = "clients 2 --workload ycsb-load --keys 50; check";
+    let clients = "clients --rate 300 --workload ycsb-f --keys 50 --retries 1 --for 2s --every 1s";
+    let run = Run::new(engine, &format!("{load}; latency const:1; {clients}; check"));
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    assert_eq!(run.last("check")["linearizable"], true);
+
+    let report = run.last("clients");
+    let sum = |list: &str, field: &str| {
+        report[list].as_array().unwrap().iter().map(|it| it[field].as_u64().unwrap()).sum::<u64>()
+    };
+    let offered = sum("intervals", "offered");
+    assert!((450..750).contains(&offered), "{report}");
+    assert_eq!(["ok", "failed", "indeterminate"].map(|field| sum("operations", field)).iter().sum::<u64>(), offered);
+    assert_eq!([&report["operations"][0]["name"], &report["empty_reads"]], [&json!("get+put"), &json!(0)], "{report}");
+    assert_eq!(
+        [&report["faults"][0]["fault"], &report["faults"][0]["to_us"]],
+        [&json!("latency const:1"), &json!(2_000_000)]
+    );
 }
 
 fn runs_conditional_writes(engine: &str) {

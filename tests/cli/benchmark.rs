@@ -123,6 +123,30 @@ fn notes_match_selected_workloads() {
     }
 }
 
+/// Curves are in virtual time, so their figures can be checked. Half of the requests ask two replicas, and half three.
+#[test]
+fn curves_follow_from_the_capacity() {
+    let folder = tempfile::tempdir().unwrap();
+    let column = |arguments: &str, field: &str| -> Vec<f64> {
+        let output = benchmark(folder.path(), &format!("--format json --capacity 500 {arguments}"));
+        parsed(&text(&output.stdout))["rows"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|row| row[field].as_f64().unwrap())
+            .collect()
+    };
+    let goodput = column("--curve nodes --nodes 12 --save nodes.svg", "goodput");
+    assert_eq!(goodput.len(), 5);
+    for (found, expected) in goodput.iter().zip([500.0, 500.0, 600.0, 1_200.0, 2_400.0]) {
+        assert!((0.8 * expected..1.01 * expected).contains(found), "{goodput:?}");
+    }
+    assert!(fs::read_to_string(folder.path().join("nodes.svg")).unwrap().contains("12 simulated nodes serve"));
+
+    let p99 = column("--curve load --nodes 1", "p99_us");
+    assert!(p99.is_sorted() && p99[0] < 6_000.0 && p99[7] > 100_000.0, "{p99:?}");
+}
+
 #[test]
 fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
@@ -150,6 +174,11 @@ fn invalid_arguments_exit_2() {
         "--recover prefix",
         "--max-value 1KiB",
         "--bail",
+        "--capacity 1000",
+        "--save curve.svg",
+        "--curve nodes write",
+        "--curve nodes --capacity 99",
+        "--curve load --format csv",
         "-c count",
     ] {
         let output = benchmark(folder.path(), arguments);

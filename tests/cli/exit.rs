@@ -69,6 +69,33 @@ fn wrong_program_arguments_exit_with_2() {
 }
 
 #[test]
+fn wrong_capacity_flags_name_their_range() {
+    for (arguments, said) in [
+        ("--capacity 0", "from 1 to 1M"),
+        ("--capacity 9 --service slow", "fixed or exp"),
+        ("--capacity 9 --bandwidth 0MB/s", "at least 1KB/s"),
+        ("--capacity 9 --miss-cost 2s", "from 0ms to 1s"),
+        ("--capacity 9 --queue 0", "from 1 to 1M"),
+        ("--capacity 9 --shed 0s", "from 1us to 1h"),
+        ("--hedge never", "or off"),
+        ("--resend-budget 101%", "0% to 100%"),
+        ("--shed 1s", "--shed requires --capacity"),
+        ("--capacity 9 node 8080", "node does not take --capacity"),
+        ("--capacity 9 --engine kvsim", "--engine does not take --capacity"),
+    ] {
+        let output = kvsim(temporary().path()).args(arguments.split(' ')).output().unwrap();
+        assert!(output.status.code() == Some(2) && text(&output.stderr).contains(said), "{arguments}: {output:?}");
+    }
+}
+
+/// After its first keys, `fill` keeps many puts in flight.
+#[test]
+fn fill_does_not_overload_slow_nodes() {
+    let (_, errors) = json("fill 10500", &["--nodes", "1", "--capacity", "50"]);
+    assert!(errors.is_empty(), "{errors:?}");
+}
+
+#[test]
 fn argument_errors_escape_input() {
     let output = kvsim(temporary().path()).args(["--format", "\x1b[2Jxml"]).output().expect("the program");
     assert!(!text(&output.stderr).contains('\x1b'));

@@ -34,10 +34,7 @@ pub(crate) const SOLUTIONS: [(&str, &str); 18] = [
     ("advance 1s; restart node2", "get apple; repair"),
     ("incr visits", "get visits"),
     ("begin; mput ann 50 bob 140; commit", "begin; mput ann 50 bob 140; abort"),
-    (
-        "addnode a; addnode b; addnode c; addnode d; clients 60 --mix 100/0; advance 2s",
-        "addnode a; clients 200 --mix 0/100; advance 2s",
-    ),
+    ("addnode a; addnode b; clients 60 --mix 100/0; advance 2s", "addnode a; clients 200 --mix 0/100; advance 2s"),
     ("clients 60 --keys 50; advance 2s", "addnode a; addnode b; clients 60 --keys 1; advance 2s"),
     ("kill node1; advance 2s; restart node1; advance 5s", "addnode node2; advance 20s"),
 ];

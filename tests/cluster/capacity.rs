@@ -1,0 +1,279 @@
+//! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
+
+use kvsim::api::{ClientsOptions, ClientsReport, Load, LoadInterval, RequestOptions, ResendOptions, Ycsb};
+use kvsim::cluster::{Backing, Capacity, Cluster, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
+use kvsim::internals::types::{Level, Time};
+
+use super::workload::assert_sound;
+use super::{at, cluster_of, small};
+
+const UNHEDGED: ResendOptions = ResendOptions { hedge: None, budget: Some(0.1) };
+
+fn seconds(seconds: u64) -> Time {
+    Time(seconds * Time::SECOND.0)
+}
+
+fn fixed() -> Capacity {
+    Capacity::new(1_000)
+}
+
+fn exponential() -> Capacity {
+    Capacity { service: ServiceTime::Exponential, ..fixed() }
+}
+
+/// Returns a cluster without the watcher, which would make these long runs several times slower.
+fn open(nodes: usize, capacity: Capacity, resends: ResendOptions) -> Cluster {
+    let config = ClusterConfig { nodes, capacity: Some(capacity), resends, ..ClusterConfig::default() };
+    Cluster::open(config, Backing::Memory).unwrap().0
+}
+
+fn busy(nodes: usize, capacity: Capacity) -> Cluster {
+    open(nodes, capacity, ResendOptions::default())
+}
+
+fn reads(rate: usize, duration: Time) -> ClientsOptions {
+    ClientsOptions { reads: 1.0, duration, ..ClientsOptions::new(Load::Rate(rate)) }
+}
+
+fn puts_at_all(clients: usize, duration: Time) -> ClientsOptions {
+    ClientsOptions { reads: 0.0, level: Some(Level::All), duration, ..ClientsOptions::new(Load::Clients(clients)) }
+}
+
+fn run(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
+    cluster.start_clients(options).unwrap();
+    finish(cluster)
+}
+
+fn finish(cluster: &mut Cluster) -> ClientsReport {
+    loop {
+        cluster.advance(Time(100_000));
+        if let Some(report) = cluster.take_clients() {
+            return report;
+        }
+    }
+}
+
+fn ms(time: Time) -> f64 {
+    time.0 as f64 / 1_000.0
+}
+
+#[track_caller]
+fn assert_near(found: f64, expected: f64, percent: f64) {
+    assert!((found - expected).abs() <= expected * percent / 100.0, "{found}, not {expected}");
+}
+
+/// Pollaczek and Khinchine: the mean wait is ρ / (2 (1 - ρ)) service times.
+#[test]
+fn fixed_service_is_an_md1_queue() {
+    for (rate, mean) in [(500, 2.5), (800, 4.0)] {
+        let report = run(&mut busy(1, fixed()), reads(rate, seconds(100)));
+        assert_near(ms(report.operations[1].mean), mean, 5.0);
+        assert_near(report.total.goodput(), rate as f64, 2.0);
+        assert_near(report.total.busiest.unwrap().utilisation, rate as f64 / 1_000.0, 2.0);
+    }
+}
+
+/// The time in the system is exponential, with a mean of 1 / (1 - ρ) service times.
+#[test]
+fn exponential_service_is_an_mm1_queue() {
+    let get = run(&mut busy(1, exponential()), reads(500, seconds(100))).operations[1];
+    assert_near(ms(get.mean), 3.0, 5.0);
+    assert_near(ms(get.p99), 10.2, 10.0);
+}
+
+/// A request takes 33.3 us, and virtual time counts whole microseconds.
+#[test]
+fn high_capacity_is_not_rounded() {
+    let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Time::SECOND));
+    assert_near(report.total.goodput(), 30_000.0, 0.3);
+}
+
+#[test]
+fn more_nodes_serve_more() {
+    for (nodes, throughput) in [(3, 1_000.0), (6, 1_799.0), (12, 3_559.0)] {
+        assert_near(run(&mut busy(nodes, fixed()), puts_at_all(120, seconds(5))).total.goodput(), throughput, 6.0);
+    }
+}
+
+#[test]
+fn hot_key_is_limited_by_one_node() {
+    let report = run(&mut busy(12, fixed()), ClientsOptions { keys: 1, ..puts_at_all(120, seconds(3)) });
+    assert_near(report.total.goodput(), 1_000.0, 6.0);
+}
+
+#[test]
+fn bytes_of_requests_and_replies_take_time() {
+    let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
+    let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Time(500_000)) };
+    assert_near(run(&mut cluster, puts).total.goodput(), 500.0, 6.0);
+
+    let get = cluster.get(b"client:1", &at(Level::One)).unwrap();
+    assert_near(ms(get.took), 2.0, 1.0);
+}
+
+#[test]
+fn only_a_cache_miss_costs_extra() {
+    let capacity = Some(Capacity { miss_cost: Time(5_000), ..fixed() });
+    let mut cluster = cluster_of(1, ClusterConfig { capacity, cache_entries: 1, ..small(1) });
+    let usual = RequestOptions::default();
+    for key in [b"a", b"b"] {
+        cluster.put(key, b"1", &usual).unwrap();
+    }
+    cluster.get(b"b", &usual).unwrap();
+    let took = [b"a", b"a", b"b", b"c"].map(|key| ms(cluster.get(key, &usual).unwrap().took));
+    assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
+}
+
+/// `slow` also delays the messages of a node, so it is no coordinator here: no hedge could help its clients.
+#[test]
+fn hedging_hides_a_slow_replica() {
+    let p99 = |resends| {
+        let mut cluster = open(6, exponential(), resends);
+        cluster.slow("node1", 10.0).unwrap();
+        run(&mut cluster, reads(150, seconds(100)));
+        let others = cluster.metrics().nodes.into_iter().filter(|node| node.id.as_deref() != Some("node1"));
+        others.map(|node| ms(node.operations[0].p99) + 1.0).sum::<f64>() / 5.0
+    };
+    let (unhedged, hedged) = (p99(UNHEDGED), p99(ResendOptions::default()));
+    assert!((55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged), "{unhedged} {hedged}");
+}
+
+/// Quorum reads keep the nodes 80 % busy. If every read asks its third replica too, that is 120 %.
+#[test]
+fn budget_keeps_hedging_from_collapsing() {
+    let last_seconds = |resends| {
+        let options = ClientsOptions { every: Some(seconds(20)), ..reads(1_200, seconds(25)) };
+        run(&mut open(3, exponential(), resends), options).intervals.pop().unwrap()
+    };
+    let unlimited = last_seconds(ResendOptions { budget: None, ..ResendOptions::default() });
+    assert!(unlimited.goodput() < 0.05 * 1_200.0, "{unlimited:?}");
+    for resends in [UNHEDGED, ResendOptions::default()] {
+        let interval = last_seconds(resends);
+        assert!(interval.failures == 0 && interval.p99 < Some(Time(45_000)), "{interval:?}");
+    }
+    let unhedged = run(&mut open(3, exponential(), UNHEDGED), reads(1_200, seconds(25))).total;
+    assert!(unhedged.p99 < Some(Time(40_000)), "{unhedged:?}");
+}
+
+/// The queue drops these copies, but a real node would have to serve them.
+#[test]
+fn busy_node_gets_few_resends() {
+    let copies = |budget| {
+        let mut cluster = open(1, fixed(), ResendOptions { budget, ..ResendOptions::default() });
+        assert_near(run(&mut cluster, puts_at_all(120, seconds(5))).total.goodput(), 1_000.0, 1.0);
+        let queues = cluster.metrics().queues.unwrap();
+        queues.copies as f64 / queues.served as f64
+    };
+    assert!(copies(None) > 1.9 && copies(Some(0.1)) < 0.15);
+}
+
+/// A fixed share of hedges would fail most of the reads that ask the dead node.
+#[test]
+fn budget_fails_no_read_of_a_dead_replica() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.start_clients(reads(2_000, Time::SECOND)).unwrap();
+    cluster.advance(Time(100_000));
+    cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
+    let get = finish(&mut cluster).operations[1];
+    assert!(get.failed + get.indeterminate == 0 && get.p95 > Time(10_000) && get.p99 < Time(25_000), "{get:?}");
+}
+
+/// The retry storm of Bronson et al., "Metastable Failures in Distributed Systems", 2021. Returns the time in seconds from
+/// which the goodput stays above 80 % of the load, and the intervals.
+fn storm(rate: usize, shed: Option<Time>, retry_budget: Option<f64>, duration: u64) -> (u64, Vec<LoadInterval>) {
+    let mut cluster = busy(1, Capacity { shed, ..Capacity::new(300) });
+    let options =
+        ClientsOptions { retries: 1, retry_budget, every: Some(seconds(1)), ..reads(rate, seconds(duration)) };
+    cluster.start_clients(options).unwrap();
+    cluster.advance(seconds(10));
+    cluster.slow("node1", 100.0).unwrap();
+    cluster.advance(seconds(10));
+    cluster.slow("node1", 1.0).unwrap();
+    let report = finish(&mut cluster);
+    assert_eq!(Vec::from_iter(report.faults.iter().map(|it| (it.from, it.to))), [(seconds(10), seconds(20))]);
+
+    let last_bad = report.intervals.iter().rfind(|it| (it.successes as f64) < 0.8 * it.offered as f64);
+    (last_bad.unwrap().to.0 / Time::SECOND.0, report.intervals)
+}
+
+#[test]
+fn retry_storm_outlives_its_cause() {
+    let (_, intervals) = storm(280, None, None, 60);
+    assert!(intervals[12..].iter().all(|it| it.goodput() < 0.05 * 280.0));
+    assert!((30..=45).contains(&storm(100, None, None, 60).0));
+}
+
+#[test]
+fn shedding_ends_a_retry_storm() {
+    let (recovered, _) = storm(280, Some(Time(900_000)), None, 60);
+    assert!(recovered <= 25, "{recovered}");
+}
+
+#[test]
+fn retry_budget_ends_a_storm_slowly() {
+    let (recovered, _) = storm(280, None, Some(0.1), 210);
+    assert!((120..=200).contains(&recovered), "{recovered}");
+}
+
+#[test]
+fn every_request_has_one_fate() {
+    let capacity = Some(Capacity { queue: 50, shed: Some(Time(300_000)), ..Capacity::new(100) });
+    let mut cluster = cluster_of(3, ClusterConfig { capacity, ..small(1) });
+    cluster.start_clients(ClientsOptions { reads: 0.5, ..reads(500, seconds(2)) }).unwrap();
+    cluster.advance(Time::SECOND);
+    cluster.kill("node2").unwrap();
+    let queues = cluster.metrics().queues.unwrap();
+    assert!([queues.copies, queues.overflowed, queues.shed].iter().all(|count| *count > 0), "{queues:?}");
+    assert!((1..=51).contains(&queues.lost_by_kill) && (1..=102).contains(&queues.queued), "{queues:?}");
+    assert_eq!(cluster.check().violations, [""; 0]);
+
+    cluster.restart("node2").unwrap();
+    cluster.advance(seconds(10));
+    assert_eq!(cluster.metrics().queues.unwrap().queued, 0);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn overload_never_looks_like_death() {
+    let mut cluster = busy(3, Capacity::new(100));
+    cluster.advance(seconds(3));
+    let term = cluster.leader().term;
+    assert!(run(&mut cluster, reads(1_000, seconds(10))).total.failures > 8_000);
+    assert!(cluster.leader().term == term && cluster.events(1, None, Some("suspect")).unwrap().is_empty());
+}
+
+/// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
+#[test]
+fn join_needs_its_bytes_over_the_bandwidth() {
+    let mut cluster =
+        cluster_of(3, ClusterConfig { capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }), ..small(1) });
+    run(&mut cluster, ClientsOptions { value_size: 5_000, ..ClientsOptions::of_ycsb(Load::Clients(4), Ycsb::Load) });
+    let before = cluster.now();
+    let moved = cluster.add_node("node4", 1.0).unwrap().copied;
+    let least = Time(moved * 5_000);
+    assert!(moved > 500 && (least..Time(2 * least.0)).contains(&cluster.now().since(before)), "{moved}");
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn operations_in_flight_count_per_coordinator() {
+    let mut cluster = busy(2, fixed());
+    let via = |node: &str| RequestOptions { via: Some(node.to_owned()), ..RequestOptions::default() };
+    for _ in 0..MAX_IN_FLIGHT {
+        cluster.start_get(b"k", &via("node1")).unwrap();
+    }
+    assert_eq!(cluster.start_get(b"k", &via("node1")).unwrap_err().code(), "KV-E203");
+    cluster.start_get(b"k", &via("node2")).unwrap();
+}
+
+#[test]
+fn read_asks_further_replicas_at_its_hedge() {
+    let took = |hedge: Option<u64>| {
+        let resends = ResendOptions { hedge: hedge.map(|ms| Time(ms * 1_000)), ..ResendOptions::default() };
+        let mut cluster = cluster_of(3, ClusterConfig { resends, ..small(1) });
+        let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
+        cluster.pause(&second).unwrap();
+        cluster.get(b"k", &RequestOptions::default()).ok().map(|report| report.took.0 / 1_000 / 5 * 5)
+    };
+    assert_eq!([Some(5), Some(120), None].map(took), [Some(5), Some(120), None]);
+}
