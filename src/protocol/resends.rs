@@ -7,8 +7,12 @@
 //!
 //! | the replica | an extra request to it is free if |
 //! |---|---|
-//! | has answered within [`RECENT`] | the operation has waited [`IDLE_FACTOR`] times as long as that answer took |
+//! | has answered within [`RECENT`] | the operation has waited [`IDLE_FACTOR`] times as long as that answer was delayed |
+//! | the same, in the second half of the operation's time | it has waited as long as that answer took, and as much time is left |
 //! | has not | it was sent nothing for [`RETRY_EVERY`]: the request is a probe |
+//!
+//! The delay of an answer is its time above the replica's fastest answer, as in TCP Vegas, so a slow network does not look
+//! like a queue. A network that has become slower does. The second row lets operations succeed there all the same.
 //!
 //! Any other extra request takes a token of that replica. Each first request earns a share of a token, as in Finagle's
 //! retry budget. Without a token the request is not sent. To the operation that is a lost message, so no guarantee
@@ -17,8 +21,7 @@
 //! A request carries the time of its sending, and its answer returns it, like a TCP timestamp (RFC 7323). Otherwise a late
 //! answer to the first copy would look like a quick answer to the last.
 //!
-//! Caveats: a slow network looks like busy replicas, so hedges come later there once the tokens are used up. Hints and
-//! ring changes need no budget, because their windows bound them.
+//! Hints and ring changes need no budget, because their windows bound them.
 
 use std::collections::BTreeMap;
 
@@ -55,6 +58,8 @@ struct ReplicaLoad {
     last_sent: Time,
     /// The newest request that it has answered: the time of the sending, and that of the answer.
     answered: Option<(Time, Time)>,
+    /// The shortest time that an answer has taken.
+    fastest: Time,
 }
 
 /// The requests that one operation has sent.
@@ -66,6 +71,8 @@ pub struct SentRequests {
     asked_at: Time,
     /// The last extra request to each replica since then.
     extra: Vec<(NodeId, Time)>,
+    started: Time,
+    deadline: Time,
 }
 
 impl ResendBudget {
@@ -79,12 +86,12 @@ impl ResendBudget {
     #[inline]
     pub fn admit(&mut self, now: Time, sent: &mut SentRequests, to: NodeId, request: &Request, is_retry: bool) -> bool {
         let Some(share) = self.share else { return true };
-        let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None };
+        let unknown = ReplicaLoad { tokens: MAX_TOKENS, last_sent: Time(0), answered: None, fastest: Time::NEVER };
         let replica = self.replicas.entry(to).or_insert(unknown);
 
         // Every replica needs a write once, also one that was believed dead at first.
         if is_retry && (sent.asked.contains(to) || !matches!(request, Request::Put { .. })) {
-            if !replica.is_idle(now, now.since(sent.last_to(to))) {
+            if !replica.is_free(now, now.since(sent.last_to(to)), sent) {
                 if replica.tokens < 1.0 {
                     return false;
                 }
@@ -112,24 +119,31 @@ impl ResendBudget {
             && replica.answered.is_none_or(|(newest, _)| newest < sent)
         {
             replica.answered = Some((sent, now));
+            replica.fastest = replica.fastest.min(now.since(sent));
         }
     }
 }
 
 impl ReplicaLoad {
-    /// Returns true if nothing suggests that a request which has `waited` so long is still in the replica's queue.
-    fn is_idle(&self, now: Time, waited: Time) -> bool {
-        match self.answered {
-            Some((sent, at)) if now.since(at) < RECENT => waited.0 / IDLE_FACTOR >= at.since(sent).0,
-            _ => now.since(self.last_sent) >= RETRY_EVERY,
-        }
+    /// Returns true if an operation that has `waited` so long since its last request needs no token for another.
+    fn is_free(&self, now: Time, waited: Time, operation: &SentRequests) -> bool {
+        let Some((sent, at)) = self.answered.filter(|(_, at)| now.since(*at) < RECENT) else {
+            return now.since(self.last_sent) >= RETRY_EVERY;
+        };
+        let took = at.since(sent);
+        let is_idle = waited.0 / IDLE_FACTOR >= took.since(self.fastest).0;
+
+        // Under overload this is rare: an operation waits so long only if the answers take longer than the time left.
+        let left = operation.deadline.since(now);
+        let is_last_chance = left <= now.since(operation.started) && took <= waited && took < left;
+        is_idle || is_last_chance
     }
 }
 
 impl SentRequests {
     /// Returns the state of an operation that begins `now`.
-    pub fn new(now: Time) -> SentRequests {
-        SentRequests { asked: NodeList::NONE, asked_at: now, extra: Vec::new() }
+    pub fn new(now: Time, deadline: Time) -> SentRequests {
+        SentRequests { asked: NodeList::NONE, asked_at: now, extra: Vec::new(), started: now, deadline }
     }
 
     /// Begins an attempt, in which the requests so far do not count.

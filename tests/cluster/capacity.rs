@@ -1,5 +1,6 @@
 //! Nodes that get busy. The expected figures come from queueing theory; a client's way there and back adds 1 ms.
 
+use kvsim::api::latency::Latency;
 use kvsim::api::{ClientsOptions, ClientsReport, Load, LoadInterval, RequestOptions, ResendOptions, Ycsb};
 use kvsim::cluster::{Backing, Capacity, Cluster, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
 use kvsim::internals::types::{Level, Time};
@@ -176,6 +177,22 @@ fn budget_fails_no_read_of_a_dead_replica() {
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
     let get = finish(&mut cluster).operations[1];
     assert!(get.failed + get.indeterminate == 0 && get.p95 > Time(10_000) && get.p99 < Time(25_000), "{get:?}");
+}
+
+/// Answers are late here although no node is busy: from the start, or since the network has become slower.
+#[test]
+fn budget_fails_no_read_on_a_slow_network() {
+    let slow = Latency::Constant { ms: 100.0 };
+    for latency in [slow.clone(), Latency::NETWORK] {
+        let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
+        cluster.start_clients(reads(500, seconds(2))).unwrap();
+        cluster.advance(Time(200_000));
+        cluster.set_latency(slow.clone());
+        cluster.advance(Time::SECOND);
+        cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned()]], false).unwrap();
+        let get = finish(&mut cluster).operations[1];
+        assert_eq!(get.failed + get.indeterminate, 0, "{get:?}");
+    }
 }
 
 /// The retry storm of Bronson et al., "Metastable Failures in Distributed Systems", 2021. Returns the time in seconds from

@@ -263,7 +263,9 @@ fn kill_ends_pause() {
 
 #[test]
 fn paused_node_queue_is_bounded() {
-    let mut cluster = cluster_of(3, ClusterConfig { timeout: Time(5_000_000), ..small(1) });
+    // Only unlimited re-sends can fill the queue.
+    let resends = kvsim::api::ResendOptions { budget: None, ..Default::default() };
+    let mut cluster = cluster_of(3, ClusterConfig { timeout: Time(5_000_000), resends, ..small(1) });
     cluster.pause("node3").unwrap();
     let started: Vec<_> = (0..3_000)
         .map(|key| cluster.start_put(format!("{key}").as_bytes(), b"1", &via("node1", Level::All)).unwrap())

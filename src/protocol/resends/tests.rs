@@ -14,9 +14,17 @@ fn get() -> Request {
 
 /// Sends `count` first requests at the time 0, and returns their operations.
 fn ask(budget: &mut ResendBudget, count: usize) -> Vec<SentRequests> {
-    let mut operations: Vec<SentRequests> = (0..count).map(|_| SentRequests::new(ms(0))).collect();
+    let mut operations: Vec<SentRequests> = (0..count).map(|_| SentRequests::new(ms(0), ms(1_000))).collect();
     assert!(operations.iter_mut().all(|sent| budget.admit(ms(0), sent, REPLICA, &get(), false)));
     operations
+}
+
+/// Returns a budget whose replica has once answered at once.
+fn on_fast_network(share: f64) -> ResendBudget {
+    let mut budget = ResendBudget::new(Some(share));
+    ask(&mut budget, 1);
+    budget.on_answer(Time(1), REPLICA, Time(1));
+    budget
 }
 
 /// Returns the number of operations that may send their request again.
@@ -26,7 +34,7 @@ fn retry(budget: &mut ResendBudget, operations: &mut [SentRequests], now: Time) 
 
 #[test]
 fn busy_replica_gets_only_its_share() {
-    let mut budget = ResendBudget::new(Some(0.25));
+    let mut budget = on_fast_network(0.25);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(40), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(50)), 10);
@@ -37,7 +45,7 @@ fn busy_replica_gets_only_its_share() {
 
 #[test]
 fn idle_replica_gets_every_resend() {
-    let mut budget = ResendBudget::new(Some(0.1));
+    let mut budget = on_fast_network(0.1);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(2), REPLICA, ms(1));
     // This answer was overtaken.
@@ -48,7 +56,7 @@ fn idle_replica_gets_every_resend() {
 
 #[test]
 fn wait_counts_from_the_last_resend() {
-    let mut budget = ResendBudget::new(Some(0.1));
+    let mut budget = on_fast_network(0.1);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(20), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(100)), 100);
@@ -56,8 +64,29 @@ fn wait_counts_from_the_last_resend() {
 }
 
 #[test]
-fn silent_replica_is_probed_until_it_answers() {
+fn slow_network_is_no_queue() {
     let mut budget = ResendBudget::new(Some(0.1));
+    let mut waiting = ask(&mut budget, 100);
+    budget.on_answer(ms(200), REPLICA, ms(0));
+    assert_eq!(retry(&mut budget, &mut waiting, ms(210)), 100);
+}
+
+#[test]
+fn last_chance_needs_time_for_its_answer() {
+    for (took, expected) in [(200, [10, 100, 0]), (600, [10, 0, 0])] {
+        let mut budget = on_fast_network(0.1);
+        let mut waiting = ask(&mut budget, 100);
+        let sent = [450, 620, 660].map(|now| {
+            budget.on_answer(ms(now), REPLICA, ms(now).since(Time(took * 1_000)));
+            retry(&mut budget, &mut waiting, ms(now))
+        });
+        assert_eq!(sent, expected);
+    }
+}
+
+#[test]
+fn silent_replica_is_probed_until_it_answers() {
+    let mut budget = on_fast_network(0.1);
     let mut waiting = ask(&mut budget, 100);
     budget.on_answer(ms(1), REPLICA, ms(0));
     assert_eq!(retry(&mut budget, &mut waiting, ms(300)), 1 + 10);
@@ -74,7 +103,7 @@ fn first_write_needs_no_token() {
 
     let (key, entry) = (Key::new("apple").unwrap(), Entry::new(None, Version::ZERO, None));
     let put = Request::Put { epoch: Epoch(1), key, entry, origin: Origin::Client };
-    let mut sent = SentRequests::new(ms(0));
+    let mut sent = SentRequests::new(ms(0), ms(1_000));
     assert!(!budget.admit(ms(10), &mut sent, REPLICA, &get(), true));
     assert!(budget.admit(ms(10), &mut sent, REPLICA, &put, true));
     assert!(!budget.admit(ms(20), &mut sent, REPLICA, &put, true));
