@@ -251,6 +251,15 @@ fn every_request_has_one_fate() {
 }
 
 #[test]
+fn queue_is_bounded_by_bytes_too() {
+    let mut cluster = busy(1, Capacity::new(1));
+    cluster.start_clients(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Time::SECOND) }).unwrap();
+    cluster.advance(Time(1_000));
+    let queues = cluster.metrics().queues.unwrap();
+    assert_eq!((queues.queued, queues.overflowed), (1 + 256, 43));
+}
+
+#[test]
 fn overload_never_looks_like_death() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster.advance(seconds(3));

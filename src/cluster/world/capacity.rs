@@ -10,7 +10,7 @@
 //! | case | the request |
 //! |---|---|
 //! | copy | is a re-send of one that is queued or in service |
-//! | overflow | finds the queue full |
+//! | overflow | finds the queue full, by its number of requests or by their bytes |
 //! | shed | reaches the head when its operation is too old. Its time in the queue would not do: a re-send resets that |
 //!
 //! Caveat: a reply that waits for its charge has been handed to the network, so it survives a kill of its sender.
@@ -37,7 +37,7 @@ pub struct Capacity {
     pub bandwidth: Option<u64>,
     /// The extra time of a read whose value is not in the cache.
     pub miss_cost: Time,
-    /// The number of requests that can wait at a node.
+    /// The number of requests that can wait at a node. Together they have at most about 256 MiB.
     pub queue: usize,
     /// The age of an operation at which its requests are dropped instead of served.
     pub shed: Option<Time>,
@@ -78,6 +78,8 @@ impl Capacity {
 #[derive(Debug, Default)]
 pub(crate) struct RequestQueue {
     waiting: VecDeque<QueuedRequest>,
+    /// The bytes of their keys and values.
+    waiting_bytes: usize,
     in_service: Option<Service>,
     /// The identities of all these requests.
     identities: BTreeSet<RequestIdentity>,
@@ -168,11 +170,12 @@ impl World {
         self.queue_counts.arrived += 1;
         if queue.identities.contains(&identity) {
             self.queue_counts.copies += 1;
-        } else if queue.waiting.len() >= capacity.queue {
+        } else if queue.waiting.len() >= capacity.queue || queue.waiting_bytes >= MAX_QUEUED_BYTES {
             self.queue_counts.overflowed += 1;
             queue.overloaded_at = Some(self.now);
         } else {
             queue.identities.insert(identity);
+            queue.waiting_bytes += envelope.body.data_bytes();
             queue.waiting.push_back(QueuedRequest { envelope, number, identity, arrived: self.now, began });
             if queue.in_service.is_none() {
                 self.serve_next(node, sink);
@@ -191,6 +194,8 @@ impl World {
             && let Some(request) = queue.waiting.pop_front()
         {
             let QueuedRequest { identity, arrived, began, number, .. } = request;
+            let bytes = request.envelope.body.data_bytes();
+            queue.waiting_bytes -= bytes;
             if began.zip(capacity.shed).is_some_and(|(began, limit)| now.since(began) > limit) {
                 queue.identities.remove(&identity);
                 queue.overloaded_at = Some(now);
@@ -206,7 +211,7 @@ impl World {
                 }
                 service_us *= self.service_rng.exponential();
             }
-            let cost_us = service_us + capacity.transfer_us(request.envelope.body.data_bytes());
+            let cost_us = service_us + capacity.transfer_us(bytes);
             queue.charge(now, cost_us * self.faults.slowness(node));
             let timer = self.queue.schedule(queue.free_at, SimEvent::Served { node });
             queue.in_service = Some(Service { request: Some(request), identity, arrived, timer });
@@ -307,3 +312,5 @@ impl World {
 
 /// A node that delays a request for longer counts as overloaded. An operation has time for a few such delays.
 const MAX_DELAY: Time = Time(100_000);
+/// Ten thousand large values would not fit into memory.
+const MAX_QUEUED_BYTES: usize = 256 << 20;
