@@ -309,7 +309,7 @@ impl Error {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 let remedy = match is_disk_full {
                     true => format!("{}try again", first_remedy(missing)),
-                    false => "bring nodes back, or raise --timeout if they are only slow".to_owned(),
+                    false => format!("{}, or raise --timeout if they are only slow", node_remedy(missing)),
                 };
                 error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
                     .unchanged()
@@ -337,7 +337,7 @@ impl Error {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 error(format!("no quorum: {votes}{}", reasons(missing)))
                     .unchanged_if(*is_write)
-                    .hint(quorum_hint(*reachable, missing.len()))
+                    .hint(quorum_hint(*reachable, missing))
             }
             Self::WriteTimeout { needed, acks, missing } => {
                 error(format!("timeout: {}{MAY_TAKE_EFFECT}", too_few(acks, *needed, missing)))
@@ -404,7 +404,8 @@ impl Error {
             Self::ChangeOverloaded { label } => error(format!(
                 "node '{label}' is overloaded, so the ring change was rolled back"
             ))
-            .hint(format!("{LOWER_THE_LOAD}, then try again; or start kvsim with more --capacity or --bandwidth")),
+            .hint("it must serve a page of up to 256 KiB within 500 ms: lower the load, or start kvsim with more --capacity \
+                     or --bandwidth"),
             Self::ChangeAborted { label } => {
                 error(format!("node '{label}' does not answer, so the ring change was rolled back")).hint(format!(
                     "bring the node back first (at the prompt: heal, then restart {label} if it is down or its \
@@ -482,13 +483,13 @@ fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }
 }
 
-/// Returns the remedies for E201 that can work, given how many replicas are reachable and how many are not.
-fn quorum_hint(reachable: usize, missing: usize) -> String {
+/// Returns the remedies for E201 that can work, given how many replicas are reachable and which are not.
+fn quorum_hint(reachable: usize, missing: &[(String, Cow<'static, str>)]) -> String {
     let lower = format!("lower the consistency level (--consistency {reachable})");
     match (reachable, missing) {
-        (0, _) => "bring nodes back, then try again".to_owned(),
-        (_, 0) => format!("the key has too few replicas, so {lower}"),
-        _ => format!("bring nodes back, or {lower}"),
+        (0, _) => format!("{}, then try again", node_remedy(missing)),
+        (_, []) => format!("the key has too few replicas, so {lower}"),
+        _ => format!("{}, or {lower}", node_remedy(missing)),
     }
 }
 
@@ -514,8 +515,7 @@ fn first_remedy(missing: &[(String, Cow<'static, str>)]) -> String {
     let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
     match (&full[..], missing) {
         ([], []) => String::new(),
-        ([], _) if are_overloaded(missing) => format!("{LOWER_THE_LOAD}, then "),
-        ([], _) => "bring nodes back, then ".to_owned(),
+        ([], _) => format!("{}, then ", node_remedy(missing)),
         _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
     }
 }
@@ -523,14 +523,21 @@ fn first_remedy(missing: &[(String, Cow<'static, str>)]) -> String {
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
 fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)]) -> String {
     match answers {
-        _ if are_overloaded(missing) => format!("{LOWER_THE_LOAD}, then try again"),
-        0 => "try again, or through another node (at the prompt: --via NODE)".to_owned(),
-        _ => quorum_hint(answers, 1),
+        0 if missing.iter().all(|(_, why)| *why != OVERLOADED) => {
+            "try again, or through another node (at the prompt: --via NODE)".to_owned()
+        }
+        0 => quorum_hint(0, missing),
+        _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing)),
     }
 }
 
-fn are_overloaded(missing: &[(String, Cow<'static, str>)]) -> bool {
-    missing.iter().any(|(_, why)| *why == OVERLOADED)
+/// Returns the remedy that makes the `missing` nodes answer again.
+pub(crate) fn node_remedy(missing: &[(String, Cow<'static, str>)]) -> &'static str {
+    match missing.iter().filter(|(_, why)| *why == OVERLOADED).count() {
+        0 => "bring nodes back",
+        overloaded if overloaded == missing.len() => "lower the load until the queues drain",
+        _ => "bring nodes back and lower the load",
+    }
 }
 
 /// Formats nodes with their reasons: ` (node2: down, node3: recovering)`.
@@ -539,7 +546,6 @@ pub(crate) fn reasons(missing: &[(String, Cow<'static, str>)]) -> String {
     if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }
 
-const LOWER_THE_LOAD: &str = "lower the load until the queues drain";
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 16;

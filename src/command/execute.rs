@@ -5,6 +5,7 @@ use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
 use crate::api::backend::no_session;
+use crate::api::error::node_remedy;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     OpReport, RequestOptions, Scanned,
@@ -474,9 +475,11 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
 fn with_own_hint(change: &KeyChange, error: Error) -> Error {
     let hint = match (&error, change) {
         (Error::NoQuorum { reachable, missing, .. }, _) if *reachable <= missing.len() => {
-            "bring nodes back: this needs a majority at every consistency level"
+            format!("{}: this needs a majority at every consistency level", node_remedy(missing))
         }
-        (_, KeyChange::Increment(_)) if error.is_indeterminate() => "read the key: another incr could count it twice",
+        (_, KeyChange::Increment(_)) if error.is_indeterminate() => {
+            "read the key: another incr could count it twice".to_owned()
+        }
         _ => return error,
     };
     Error::Relayed(error.diagnostic().hint(hint))

@@ -299,7 +299,10 @@ fn read_asks_further_replicas_at_its_hedge() {
         let mut cluster = cluster_of(3, ClusterConfig { resends, ..small(1) });
         let second = cluster.locate(b"k").unwrap().replicas.swap_remove(1);
         cluster.pause(&second).unwrap();
-        cluster.get(b"k", &RequestOptions::default()).ok().map(|report| report.took.0 / 1_000 / 5 * 5)
+        let answer = cluster.get(b"k", &RequestOptions::default());
+        answer.map(|report| report.took.0 / 1_000 / 5 * 5).map_err(|error| error.to_string().replace(&second, "second"))
     };
-    assert_eq!([Some(5), Some(120), None].map(took), [Some(5), Some(120), None]);
+    assert_eq!([Some(5), Some(120)].map(took), [Ok(5), Ok(120)]);
+    // The third replica was not asked, so it is not to blame.
+    assert!(took(None).unwrap_err().contains("(second: paused)"));
 }

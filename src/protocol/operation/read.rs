@@ -316,8 +316,9 @@ impl QuorumRead {
         answers_stay
     }
 
-    /// Describes the missing quorum: the replicas that have not answered, or not with the value that they owe.
+    /// Describes the missing quorum: the replicas that were asked and have not answered, or not with the value that they
+    /// owe.
     pub fn missing(&self) -> MissingReplicas {
-        self.progress.missing(|replica| replica.is_pending() || !replica.vote.cast)
+        self.progress.missing(|replica| replica.is_pending() || (replica.state != Idle && !replica.vote.cast))
     }
 }
