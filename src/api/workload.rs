@@ -21,7 +21,7 @@ pub(crate) use timeline::FaultLog;
 use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::error::Error;
-use super::report::{ClientsOptions, ClientsReport, Load, NodeUtilisation, OpReport, Stall, Ycsb};
+use super::report::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OpReport, Stall, Ycsb};
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
 use crate::types::rng::Rng;
@@ -233,8 +233,8 @@ impl Workload {
     /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
     pub(crate) fn report(&self, took: Time) -> ClientsReport {
         let all = OpStats::sum([&self.reads, &self.writes]);
-        let median = all.report("all").p50;
-        let threshold = Time(median.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
+        let overall = all.report("all");
+        let threshold = Time(overall.p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
 
@@ -247,7 +247,7 @@ impl Workload {
             stale: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
-            total: self.timeline.total(),
+            total: LoadInterval { failures: overall.failed + overall.indeterminate, ..self.timeline.total() },
             intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
             faults: Vec::new(),
         }

@@ -314,7 +314,7 @@ impl Cluster {
         report.stale = Some(clients.stale);
         report.total.busiest = clients.busiest;
         report.faults = self.observers.faults.take().map(|log| log.until(report.total.to)).unwrap_or_default();
-        self.workload.last_goodput = Some((self.workload.runs, report.total.goodput()));
+        self.workload.last_goodput = Some((self.workload.runs, report.goodput()));
         match clients.waiter {
             Some(waiter) => drop(waiter.send(report)),
             None => self.workload.ended = Some(report),

@@ -264,7 +264,8 @@ fn overload_never_looks_like_death() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster.advance(seconds(3));
     let term = cluster.leader().term;
-    assert!(run(&mut cluster, reads(1_000, seconds(10))).total.failures > 8_000);
+    let total = run(&mut cluster, reads(1_000, seconds(10))).total;
+    assert!(total.failures > total.offered * 98 / 100, "those of the last second count too: {total:?}");
     assert!(cluster.leader().term == term && cluster.events(1, None, Some("suspect")).unwrap().is_empty());
 }
 

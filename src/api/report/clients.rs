@@ -115,12 +115,24 @@ pub struct ClientsReport {
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
     pub unsent: u64,
-    /// The whole time in which requests began.
+    /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
     pub total: LoadInterval,
     /// Its parts, if [`ClientsOptions::every`] is set.
     pub intervals: Vec<LoadInterval>,
     /// The faults and ring changes during those parts.
     pub faults: Vec<FaultSpan>,
+}
+
+impl ClientsReport {
+    /// Returns the successes per second. A closed loop keeps the cluster busy until its last answer, so its time counts
+    /// until then.
+    pub fn goodput(&self) -> f64 {
+        let successes: u64 = self.operations.iter().map(|kind| kind.ok).sum();
+        match self.options.load {
+            Load::Clients(_) => (successes.saturating_mul(Time::SECOND.0) / self.took.0.max(1)) as f64,
+            Load::Rate(_) => self.total.goodput(),
+        }
+    }
 }
 
 /// The load on a cluster during some time, which counts from the start of the clients.

@@ -64,14 +64,13 @@ impl Timeline {
         &self.ended
     }
 
-    /// Returns the sum of the ended intervals. It names no busiest node, since that may be another in each.
+    /// Returns the sum of the ended intervals, without the failures and the busiest node.
     pub fn total(&self) -> LoadInterval {
         let mut total = LoadInterval { to: self.current.from, ..LoadInterval::default() };
         for interval in &self.ended {
             total.offered += interval.offered;
             total.attempts += interval.attempts;
             total.successes += interval.successes;
-            total.failures += interval.failures;
         }
         with_latencies(total, &self.earlier_successes)
     }

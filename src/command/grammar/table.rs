@@ -287,7 +287,7 @@ pub static SPECS: &[Spec] = &[
         .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
     command(Break, "slow", "slow a node down", &[NODE, required("Nx", ArgKind::Factor)])
-        .summary("Makes a node's network and disk slower by this factor. 1x ends it.")
+        .summary("Makes a node's network and disk slower by this factor; with --capacity, its requests too. 1x ends it.")
         .example("slow node2 10x")
         .build(|args| Ok(Command::Fault(FaultCommand::Slow { id: args.text()?, factor: args.value(units::factor)? }))),
     command(Break, "skew", "set a node's clock ahead or behind", &[NODE, required("+D", ArgKind::Offset)])

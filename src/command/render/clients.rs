@@ -4,7 +4,7 @@ use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
 use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
 use crate::command::findings::{Plot, Scale};
-use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, significant, timespan};
+use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
 use crate::types::Time;
 
 pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
@@ -62,7 +62,7 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         None => {}
     }
     caveats(out, report);
-    rates(out, report, sum(|op| op.ok));
+    rates(out, report);
     if !report.intervals.is_empty() {
         out.row("");
         intervals(out, report);
@@ -87,7 +87,7 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 /// Writes the rates of the whole run, and the node that limits them.
-fn rates(out: &mut TextWriter, report: &ClientsReport, successes: u64) {
+fn rates(out: &mut TextWriter, report: &ClientsReport) {
     let total = &report.total;
     let is_open = matches!(report.options.load, Load::Rate(_));
     if is_open || report.options.retries > 0 {
@@ -104,7 +104,7 @@ fn rates(out: &mut TextWriter, report: &ClientsReport, successes: u64) {
     if is_open {
         out.dim(&format!("for {}; latency of successes, from their arrival", out.base.timespan(total.to)));
     } else {
-        let rate = counted(successes.saturating_mul(Time::SECOND.0) / report.took.0.max(1), "operation");
+        let rate = counted(report.goodput() as u64, "operation");
         out.dim(&format!("{rate} per second for {}; latency at the client", out.base.timespan(report.took)));
     }
     // Only the clients of a simulated cluster count stale reads.
@@ -118,21 +118,22 @@ fn rates_of(interval: &LoadInterval) -> [String; 4] {
     [interval.offered, interval.attempts, interval.successes, interval.failures].map(|count| {
         let rate = interval.per_second(count);
         // A rare failure must not be rounded to none.
-        if rate < 1.0 { significant(rate) } else { grouped(rate.round() as u64) }
+        if count > 0 && rate < 1.0 { "<1".to_owned() } else { grouped(rate.round() as u64) }
     })
 }
 
 fn intervals(out: &mut TextWriter, report: &ClientsReport) {
     let rows = report.intervals.iter().map(|interval| {
         let [offered, attempts, goodput, failures] = rates_of(interval);
-        let [p50, p99] = [interval.p50, interval.p99].map(|time| time.map_or("-".to_owned(), timespan));
+        let p99 = interval.p99.map_or("-".to_owned(), timespan);
         let busiest = interval.busiest.as_ref().map(|it| [percent(it.utilisation), grouped(it.queue)]);
         let [busy, queue] = busiest.unwrap_or_default();
-        [duration_literal(interval.to), offered, attempts, goodput, failures, p50, p99, busy, queue]
+        [duration_literal(interval.to), offered, goodput, p99, failures, attempts, busy, queue]
     });
     let has_queues = report.total.busiest.is_some();
     let [busy, queue] = if has_queues { ["busy", "queue"] } else { [""; 2] };
-    out.table(["until", "offered", "attempts", "goodput", "failures", "p50", "p99", busy, queue], 0, rows);
+    // A narrow terminal loses the last columns.
+    out.table(["until", "offered", "goodput", "p99", "failures", "attempts", busy, queue], 0, rows);
     out.dim(if has_queues {
         "rates are per second; busy and queue are of the busiest node"
     } else {

@@ -100,7 +100,7 @@ impl ExerciseGoal {
             ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
             ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
             ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
-            ["goodput"] => (Measure::Goodput, "goodput of the last clients that have ended".to_owned()),
+            ["goodput"] => (Measure::Goodput, "successes per second of the last clients".to_owned()),
             ["leader"] => (Measure::Leader, "leader".to_owned()),
             ["primary", "of", key] => (Measure::Primary(key.to_owned()), measure.join(" ")),
             ["value", "of", key, "on", node] => (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" ")),

@@ -72,7 +72,7 @@ impl Experiment<'_> {
         findings
             .remarks
             .insert(0, "A put needs all its replicas, so nodes add little until they outnumber those.".to_owned());
-        findings.remarks.extend(limited_by_clients(points.iter().map(|(_, run)| run)));
+        findings.remarks.extend(idle_nodes_remark(points.iter().map(|(_, run)| run)));
         Ok(findings)
     }
 
@@ -108,13 +108,13 @@ impl Experiment<'_> {
         let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
         let plot = plot(["latency of successes, in ms", "offered requests per second"], Scale::Log, curves);
 
-        let headline = self.throughput_of(nodes, saturated.goodput()) + ", and latency rises well before that.";
+        let headline = self.throughput_of(nodes, saturated.goodput()) + ".";
         let mut findings = self.findings(headline, rows.collect(), plot);
         let each = counted(REQUESTS_PER_LOAD, "request");
         findings
             .remarks
             .insert(0, format!("Each row has up to {each}. Beyond the limit, a longer run has longer queues."));
-        findings.remarks.extend(limited_by_clients([&saturated].into_iter()));
+        findings.remarks.extend(idle_nodes_remark([&saturated].into_iter()));
         Ok(findings)
     }
 
@@ -154,7 +154,11 @@ impl Experiment<'_> {
 
     fn throughput_of(&self, nodes: usize, throughput: f64) -> String {
         let verb = if nodes == 1 { "serves" } else { "serve" };
-        format!("{} {verb} {} requests per second", plural(nodes, "simulated node"), grouped(throughput.round() as u64))
+        format!(
+            "{} {verb} about {} requests per second",
+            plural(nodes, "simulated node"),
+            grouped(throughput.round() as u64)
+        )
     }
 
     fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
@@ -190,10 +194,12 @@ fn utilisation(run: &LoadInterval) -> f64 {
 }
 
 /// Returns a remark if one of the runs has not kept any node busy.
-fn limited_by_clients<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
+fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Option<String> {
     let rate = grouped(MAX_RATE as u64);
-    let remark =
-        format!("The clients were the limit where no node was near 100 % busy: they send at most {rate} per second.");
+    let remark = format!(
+        "Where no node is near 100 % busy, the limit is elsewhere: dropped requests, or the clients, which send at most \
+         {rate} per second."
+    );
     runs.any(|run| utilisation(run) < 0.9).then_some(remark)
 }
 
