@@ -125,15 +125,15 @@ fn only_a_cache_miss_costs_extra() {
     assert_eq!(took, [6.0, 1.0, 6.0, 1.0]);
 }
 
-/// `slow` also delays the messages of a node, so it is no coordinator here: no hedge could help its clients.
+/// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it coordinates. The network is
+/// fast here, so that only its queue counts.
 #[test]
 fn hedging_hides_a_slow_replica() {
     let p99 = |resends| {
         let mut cluster = open(6, exponential(), resends);
+        cluster.set_latency(Latency::Constant { ms: 0.05 });
         cluster.slow("node1", 10.0).unwrap();
-        run(&mut cluster, reads(150, seconds(100)));
-        let others = cluster.metrics().nodes.into_iter().filter(|node| node.id.as_deref() != Some("node1"));
-        others.map(|node| ms(node.operations[0].p99) + 1.0).sum::<f64>() / 5.0
+        ms(run(&mut cluster, reads(150, seconds(100))).operations[1].p99)
     };
     let (unhedged, hedged) = (p99(UNHEDGED), p99(ResendOptions::default()));
     assert!((55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged), "{unhedged} {hedged}");

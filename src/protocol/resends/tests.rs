@@ -73,7 +73,8 @@ fn slow_network_is_no_queue() {
 
 #[test]
 fn last_chance_needs_time_for_its_answer() {
-    for (took, expected) in [(200, [10, 100, 0]), (600, [10, 0, 0])] {
+    // The ten operations that have taken the tokens wait 200 ms from then.
+    for (took, expected) in [(200, [10, 90, 10]), (600, [10, 0, 0])] {
         let mut budget = on_fast_network(0.1);
         let mut waiting = ask(&mut budget, 100);
         let sent = [450, 620, 660].map(|now| {

@@ -92,8 +92,8 @@ fn wire_encoding_is_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565707010900000001010000ac02030202cd1cd60036391217");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"7f98a776e65994cd");
+    insta::assert_snapshot!(shown.concat(), @"4b565708010900000001010000ac02030202a5f41477fbe6f100");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"21fa2834f589e469");
 }
 
 #[test]

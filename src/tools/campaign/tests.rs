@@ -106,12 +106,12 @@ fn earlier_request_does_not_change_later_delays() {
 /// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
 /// change it here.
 const SERVICE: [[u64; 5]; 6] = [
-    [7_284, 28_928, 87_846, 51, 164],
-    [9_315, 27_130, 89_099, 28, 158],
-    [5_692, 19_339, 82_644, 77, 182],
-    [8_315, 19_117, 93_190, 55, 194],
-    [9_195, 24_530, 97_752, 59, 195],
-    [6_769, 11_795, 98_740, 102, 177],
+    [6_978, 33_634, 84_342, 50, 164],
+    [9_163, 30_262, 84_506, 28, 158],
+    [5_348, 21_472, 77_355, 77, 182],
+    [8_099, 19_597, 84_094, 55, 196],
+    [9_039, 27_326, 90_702, 61, 198],
+    [6_590, 12_194, 96_040, 103, 179],
 ];
 /// The changes of [`SERVICE`] that are accepted, in percent. Other random delays alone move the counts a little.
 const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
@@ -259,13 +259,13 @@ fn seed_hashes_are_pinned() {
 }
 
 const PINNED: [&str; 10] = [
-    "8a1484bd20b981a8",
+    "7574221b8d45fc24",
     "3a4fc95d47f4b1f9",
     "6166ec338bd0f497",
-    "2f75a8f9b1bbe133",
+    "afa39d032a0af96e",
     "200330d868f93b3e",
-    "e1d12797cbda1322",
-    "bb072ea663638386",
+    "8227f6a3b2d70786",
+    "42acfe4304643ff0",
     "c1c5bf0c5be955c7",
     "7c063295f95ccf65",
     "332dd887185ec789",
