@@ -138,7 +138,7 @@ fn search(bug: Bug) -> Search {
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
         Bug::L41 | Bug::L42 => runs(Profile::Skew, 300, 400),
         Bug::L33 => Search::Test("protocol::ring_change::tests::scripts::retire_by_digests"),
-        Bug::L40 => runs(Profile::Network, 300, 400),
+        Bug::L40 => runs(Profile::Network, 300, 1_000),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_peers"),
         Bug::L31 => runs(Profile::Disk, 300, 400),
