@@ -39,6 +39,8 @@ pub struct Get {
     repair_plan: WritePlan,
     /// The write-back of the winner. Boxed, because replicas usually agree.
     repair: Option<Box<QuorumWrite>>,
+    /// The plan for reading again, if the ring has changed during the write-back.
+    newer_plan: Option<Box<ReadPlan>>,
     /// Set if the answer waits until a write quorum has the winner.
     is_blocking: bool,
     /// See [`Operation::repair_in_background`].
@@ -81,6 +83,7 @@ impl Operation {
             winner: None,
             repair_plan: repair,
             repair: None,
+            newer_plan: None,
             is_blocking: plan.blocking_repair,
             in_background: false,
             heeds_ballots: false,
@@ -126,11 +129,10 @@ impl Operation {
         get.replan.adopt(plan.epoch);
         get.repair_plan = repair_plan;
         if let Some(repair) = &mut get.repair {
-            get.read.progress.plan.epoch = plan.epoch;
+            get.newer_plan = Some(Box::new(plan));
             repair.replan(repair_plan, may_keep_answers)
         } else {
-            get.is_blocking = plan.blocking_repair;
-            get.read.replan(plan, may_keep_answers)
+            get.replan_read(plan, may_keep_answers)
         }
     }
 
@@ -194,6 +196,11 @@ impl Get {
             },
             None => self.read.poll(),
         }
+    }
+
+    fn replan_read(&mut self, plan: ReadPlan, may_keep_answers: bool) -> bool {
+        self.is_blocking = plan.blocking_repair;
+        self.read.replan(plan, may_keep_answers)
     }
 
     /// Moves an unanswered get forward. Returns `Won` when the client may have its answer.
@@ -377,6 +384,10 @@ impl Get {
         {
             self.read.forget(refused.version);
             self.winner = None;
+            // The replicas that were read may no longer be a quorum.
+            if let Some(plan) = self.newer_plan.take() {
+                self.replan_read(*plan, false);
+            }
         }
     }
 

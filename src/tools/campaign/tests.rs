@@ -228,6 +228,12 @@ fn replicas_purge_in_their_own_time() {
     assert_eq!(seed_run::play(&SeedPlan::draw(5_086, Profile::Skew, None, 1_000)).violation, None);
 }
 
+/// Under overload a get outlives a join and a `clear`, which refuses its write-back.
+#[test]
+fn a_get_whose_write_back_is_refused_reads_again_from_the_new_ring() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(9_964, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended. In the
 /// last seed it comes later, together with the next put.
 #[test]
