@@ -346,7 +346,8 @@ impl Node {
     fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
         operation.set_clocks(now.monotonic, now.shared);
         loop {
-            let (run, sent) = (self.run, now.monotonic);
+            let run = self.run;
+            let sent = now.monotonic;
             let id = RequestId::Task { run, task: task.id, operation: task.operation, attempt: task.attempt, sent };
             let step = operation.poll();
             // Any other step begins a new round, whose requests are first ones.

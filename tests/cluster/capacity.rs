@@ -135,7 +135,8 @@ fn hedging_hides_a_slow_replica() {
         cluster.slow("node1", 10.0).unwrap();
         ms(run(&mut cluster, reads(150, seconds(100))).operations[1].p99)
     };
-    let (unhedged, hedged) = (p99(UNHEDGED), p99(ResendOptions::default()));
+    let unhedged = p99(UNHEDGED);
+    let hedged = p99(ResendOptions::default());
     assert!((55.0..85.0).contains(&unhedged) && (13.0..18.0).contains(&hedged), "{unhedged} {hedged}");
 }
 

@@ -15,7 +15,8 @@ fn open_loop() -> ClientsOptions {
 
 /// Plays requests that all succeed. Returns the attempts of each: the number of the key, and the size of a put's value.
 fn play(options: ClientsOptions, requests: u64) -> Vec<Vec<(u64, Option<usize>)>> {
-    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut workload = Workload::new(options, Time(0));
+    let rng = &mut Rng::from_seed(1);
     let mut played = Vec::new();
     while played.len() < requests as usize && !workload.is_over(Time(0)) {
         let mut attempts = Vec::new();
@@ -139,7 +140,8 @@ fn fail(workload: &mut Workload, rng: &mut Rng) -> Vec<Time> {
 #[test]
 fn backoff_doubles_with_full_jitter() {
     let options = ClientsOptions { retries: 3, backoff: Time(1_000), ..open_loop() };
-    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut workload = Workload::new(options, Time(0));
+    let rng = &mut Rng::from_seed(1);
     let waits: Vec<Vec<Time>> = (0..1_000).map(|_| fail(&mut workload, rng)).collect();
     assert!(waits.iter().all(|waits| waits.len() == 3));
     for (retry, limit) in [1_000, 2_000, 4_000].into_iter().enumerate() {
@@ -151,7 +153,8 @@ fn backoff_doubles_with_full_jitter() {
 #[test]
 fn successes_earn_retries() {
     let options = ClientsOptions { retries: 100, retry_budget: Some(0.25), ..open_loop() };
-    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut workload = Workload::new(options, Time(0));
+    let rng = &mut Rng::from_seed(1);
     for (successes, retries) in [(0, 10), (3, 0), (5, 2), (1_000, 10)] {
         for _ in 0..successes {
             let request = workload.begin(Time(0), rng);
@@ -164,7 +167,8 @@ fn successes_earn_retries() {
 #[test]
 fn retried_request_counts_once() {
     let options = ClientsOptions { reads: 0.0, retries: 1, ..open_loop() };
-    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut workload = Workload::new(options, Time(0));
+    let rng = &mut Rng::from_seed(1);
     let timeout = Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() };
     for second in [Ok(&success()), Err(&Error::NoNodes)] {
         let request = workload.begin(Time(100), rng);
@@ -184,7 +188,8 @@ fn retried_request_counts_once() {
 #[test]
 fn late_arrival_counts_in_its_interval() {
     let options = ClientsOptions { every: Some(Time(600_000)), ..open_loop() };
-    let (mut workload, rng) = (Workload::new(options, Time(0)), &mut Rng::from_seed(1));
+    let mut workload = Workload::new(options, Time(0));
+    let rng = &mut Rng::from_seed(1);
     workload.end_interval(workload.interval_end().unwrap(), None);
     for at in [0, 599_999, 600_000] {
         workload.begin(Time(at), rng);

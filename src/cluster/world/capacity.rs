@@ -232,7 +232,7 @@ impl World {
         let may_miss = miss_cost > Time(0)
             && matches!(envelope.body, Body::Request(Request::Get { .. } | Request::Prepare { .. }))
             && envelope.key().is_some_and(|key| self.version_at(node, key).is_some());
-        let misses = |world: &World| world.store(node).filter(|_| may_miss).map(|store| store.stats().misses);
+        let misses = |world: &World| if may_miss { world.store(node).map(|store| store.stats().misses) } else { None };
 
         let before = misses(self);
         self.receive(*envelope, false, number, sink);

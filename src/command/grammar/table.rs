@@ -520,10 +520,14 @@ fn clients(args: &mut Args) -> Result<Command, UsageError> {
     };
     let ycsb = args.flag("--workload", |name| Ycsb::ALL.into_iter().find(|ycsb| ycsb.name() == name));
     let given = |flags: [&'static str; 2]| flags.into_iter().find(|flag| args.has(flag));
-    if let Some(flag) = given(["--mix", "--zipf"]).filter(|_| ycsb.is_some()) {
+    if ycsb.is_some()
+        && let Some(flag) = given(["--mix", "--zipf"])
+    {
         return Err(args.bad_flag(flag, "cannot be used with --workload"));
     }
-    if let Some(flag) = given(["--backoff", "--retry-budget"]).filter(|_| !args.has("--retries")) {
+    if !args.has("--retries")
+        && let Some(flag) = given(["--backoff", "--retry-budget"])
+    {
         return Err(args.bad_flag(flag, "requires --retries"));
     }
     if ycsb == Some(Ycsb::Load) && args.has("--every") && !args.has("--for") {

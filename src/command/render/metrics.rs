@@ -84,7 +84,8 @@ fn queue_fates(counts: &QueueCounts) -> String {
     ];
     let drops =
         drops.iter().filter(|(count, _)| *count > 0).map(|(count, fate)| format!("{} {fate}, ", grouped(*count)));
-    let (served, waiting) = (grouped(counts.served), grouped(counts.queued));
+    let served = grouped(counts.served);
+    let waiting = grouped(counts.queued);
     format!(
         "{} in queues: {served} served, {}{waiting} waiting",
         counted(counts.arrived, "request"),

@@ -140,7 +140,8 @@ fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option
 /// Returns a row with a band of `length` columns from `start`, and its label where there is room.
 fn band_label(start: usize, length: usize, label: &str, width: usize) -> String {
     let shade = |columns| String::from(SHADE).repeat(columns);
-    let (left, right) = (start - 1, width.saturating_sub(start + length + 1));
+    let left = start - 1;
+    let right = width.saturating_sub(start + length + 1);
     let label = clipped(label, left.max(right).max(length.saturating_sub(4)));
     let needed = measure_text_width(&label);
     if needed <= right {

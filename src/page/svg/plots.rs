@@ -148,7 +148,8 @@ impl Sheet {
     /// Shades a span from the next row down to `bottom`. Its label begins with it, unless it would leave the picture.
     fn band(&mut self, (from, to): (f64, f64), bottom: f64, label: &str) {
         let y = self.row(ROW);
-        let (top, label) = (y - ROW / 2.0, clipped(label, 60));
+        let top = y - ROW / 2.0;
+        let label = clipped(label, 60);
         let size = format!(r#"width="{:.1}" height="{:.1}""#, (to - from).max(1.0), bottom - top);
         self.body.add(&format!(r#"<rect x="{from:.1}" y="{top:.1}" {size} fill="{AXIS}" fill-opacity="0.2"/>"#));
         self.body.text(((from + 4.0).min(RIGHT - width([&label])), y), "small", &label);

@@ -102,7 +102,8 @@ fn first_write_needs_no_token() {
     let mut waiting = ask(&mut budget, 100);
     retry(&mut budget, &mut waiting, ms(10));
 
-    let (key, entry) = (Key::new("apple").unwrap(), Entry::new(None, Version::ZERO, None));
+    let key = Key::new("apple").unwrap();
+    let entry = Entry::new(None, Version::ZERO, None);
     let put = Request::Put { epoch: Epoch(1), key, entry, origin: Origin::Client };
     let mut sent = SentRequests::new(ms(0), ms(1_000));
     assert!(!budget.admit(ms(10), &mut sent, REPLICA, &get(), true));

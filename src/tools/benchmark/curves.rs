@@ -129,7 +129,8 @@ impl Experiment<'_> {
     fn run(&self, nodes: usize, load: Load, duration: Time) -> Result<LoadInterval, Error> {
         let (mut cluster, _) = Cluster::open(ClusterConfig { nodes, ..self.config.clone() }, Backing::Memory)?;
         cluster.keep_only_counts();
-        let (keys, value_size) = (self.settings.keys.into(), self.settings.value_bytes);
+        let keys = self.settings.keys.into();
+        let value_size = self.settings.value_bytes;
 
         // Otherwise a read costs the same whether it finds a value or not.
         if self.config.capacity.is_some_and(|capacity| capacity.bandwidth.is_some() || capacity.miss_cost > Time(0)) {

@@ -230,7 +230,7 @@ fn replicas_purge_in_their_own_time() {
 
 /// Under overload a get outlives a join and a `clear`, which refuses its write-back.
 #[test]
-fn a_get_whose_write_back_is_refused_reads_again_from_the_new_ring() {
+fn refused_write_back_reads_from_the_new_ring() {
     assert_eq!(seed_run::play(&SeedPlan::draw(9_964, Profile::Default, None, 1_000)).violation, None);
 }
 
