@@ -41,6 +41,8 @@ pub struct Get {
     repair: Option<Box<QuorumWrite>>,
     /// The plan for reading again, if the ring has changed during the write-back.
     newer_plan: Option<Box<ReadPlan>>,
+    /// The replicas that were read and have stored the write-back. Unlike its quorum, this outlasts a ring change.
+    written_back: NodeList,
     /// Set if the answer waits until a write quorum has the winner.
     is_blocking: bool,
     /// See [`Operation::repair_in_background`].
@@ -84,6 +86,7 @@ impl Operation {
             repair_plan: repair,
             repair: None,
             newer_plan: None,
+            written_back: NodeList::NONE,
             is_blocking: plan.blocking_repair,
             in_background: false,
             heeds_ballots: false,
@@ -292,13 +295,12 @@ impl Get {
             self.retry_at = self.retry_at.plus(RETRY_EVERY);
         }
 
-        // A replica that was not read acknowledges the write-back too, whether or not it lacked the winner.
+        // A replica that was slow to answer the read gets the write-back too, whether or not it lacked the winner.
         let was_stale = |node: &NodeId| {
             let newest = self.winner.as_ref().map(|winner| winner.version);
             self.read.versions().any(|(read, version)| read == *node && version < newest)
         };
-        let written = self.repair.iter().flat_map(|repair| repair.progress.acks.as_slice());
-        let repaired = written.copied().filter(was_stale).collect();
+        let repaired = self.written_back.as_slice().iter().copied().filter(was_stale).collect();
         Step::Answer(Outcome::Found { entry: self.winner.clone(), acks: self.read.progress.acks, repaired })
     }
 
@@ -330,7 +332,12 @@ impl Get {
                 self.on_late_version(from, version, ballot);
                 self.read.on_version(from, version, floor, false);
             }
-            (Ok(reply), Some(repair)) => repair.on_reply(from, Ok(reply), &mut self.replan),
+            (Ok(reply), Some(repair)) => {
+                if was_asked && matches!(reply, Reply::Stored { .. }) {
+                    self.written_back.push(from);
+                }
+                repair.on_reply(from, Ok(reply), &mut self.replan);
+            }
             (Ok(Reply::Fenced { epoch, .. }), None) => self.read.progress.on_fenced(from, epoch),
             (Ok(_), None) => {}
             (Err(refusal), None) if self.state != GetState::Answered => {
@@ -384,6 +391,7 @@ impl Get {
         {
             self.read.forget(refused.version);
             self.winner = None;
+            self.written_back = NodeList::NONE;
             // The replicas that were read may no longer be a quorum.
             if let Some(plan) = self.newer_plan.take() {
                 self.replan_read(*plan, false);

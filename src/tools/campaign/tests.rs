@@ -234,6 +234,12 @@ fn refused_write_back_reads_from_the_new_ring() {
     assert_eq!(seed_run::play(&SeedPlan::draw(9_964, Profile::Default, None, 1_000)).violation, None);
 }
 
+/// A get repairs a replica, which leaves the ring before the get answers.
+#[test]
+fn removed_replica_counts_as_repaired() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(17_618, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended. In the
 /// last seed it comes later, together with the next put.
 #[test]
