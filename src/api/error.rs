@@ -140,6 +140,9 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     ChangeAborted { label: String },
+    /// E136: a join or a removal has had no effect, because `leader` stopped leading and its successor found nothing to
+    /// resume.
+    ChangeLost { leader: String },
     /// E136: a ring change was rolled back, because the queue of a simulated node has delayed or dropped its requests.
     ChangeOverloaded { label: String },
     /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.
@@ -179,6 +182,7 @@ impl Error {
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
+            | Error::ChangeLost { .. }
             | Error::ChangeOverloaded { .. }
             | Error::ReceiverRecovering { .. }
             | Error::ReceiverNotRestored { .. }
@@ -400,6 +404,10 @@ impl Error {
                 error(format!("'{label}' is the last node and holds {keys} {noun}"))
                     .unchanged()
                     .hint("add another node first, or delete the keys")
+            }
+            Self::ChangeLost { leader } => {
+                error(format!("node '{leader}' stopped leading, and the ring change did not take effect"))
+                    .hint("a new leader is elected: try again")
             }
             Self::ChangeOverloaded { label } => error(format!(
                 "node '{label}' is overloaded, so the ring change was rolled back"

@@ -224,7 +224,7 @@ impl Cluster {
         let moved = machine(&self.world, &change).map(|machine| machine.moved().clone());
         change.moved_before.add_earlier(moved.unwrap_or_default());
 
-        let silent = mem::replace(&mut change.leader, leader);
+        let former = mem::replace(&mut change.leader, leader);
         let joins = change.kind == ChangeKind::Add;
         let is_done = |node: &NodeId| self.world.ring_members().iter().any(|member| member.id == *node) == joins;
         match (change.kind, resumed) {
@@ -238,7 +238,12 @@ impl Cluster {
             _ if change.nodes().iter().all(is_done) => {
                 self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
             }
-            _ => self.end_change(change, ChangeOutcome::Aborted { silent }),
+            // The former leader need not be silent: it may have been deposed before it began.
+            _ => {
+                self.observers.observe(&self.world, Observation::ChangeLost { leader, kind: change.kind });
+                let error = Error::ChangeLost { leader: self.world.label(former) };
+                self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
+            }
         }
     }
 

@@ -142,7 +142,7 @@ impl Scene {
         let stayed = self.cluster.members().iter().any(|node| node == subject);
         assert_eq!(stayed, (work == Work::Add) == ended.is_ok(), "{case}: {ended:?}");
         if let Err(error) = ended {
-            assert!(matches!(error, Error::ChangeAborted { .. }), "{case}: {error}");
+            assert!(matches!(error, Error::ChangeAborted { .. } | Error::ChangeLost { .. }), "{case}: {error}");
         }
         let struck = self.blown.clone();
         self.clients.finish(&mut self.cluster);
@@ -193,6 +193,19 @@ fn strike_over_seeds(blow: Blow) {
         }
         assert!(completed > 0, "{blow:?} during {work:?}: {completed} completed, {aborted} aborted");
     }
+}
+
+/// The old leader is up and answers again, so the error must not call it silent.
+#[test]
+fn change_of_deposed_leader_can_be_repeated() {
+    let mut scene = Scene::new(5, 0);
+    let deposed = scene.leader.clone();
+    let subject = scene.start(Work::Add);
+    scene.strike(Blow::CutOff);
+    let error = scene.assert_goes_on("cut off at once").unwrap_err();
+    assert!(matches!(&error, Error::ChangeLost { leader } if *leader == deposed), "{error}");
+    scene.mend();
+    scene.cluster.add_node(&subject, 1.0).unwrap();
 }
 
 #[test]

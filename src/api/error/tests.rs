@@ -62,6 +62,7 @@ fn messages_match_snapshot() {
         Error::LastCopy { label: label(), keys: 1 },
         Error::LastCopy { label: label(), keys: 2 },
         Error::ChangeAborted { label: label() },
+        Error::ChangeLost { leader: label() },
         Error::ReceiverNotRestored { label: label() },
         Error::ReceiverDown { label: "node2".to_owned(), leavers: vec![label(), "node2".to_owned()] },
         Error::Setting { setting: "copies", given: 9, least: 1, most: 7 },

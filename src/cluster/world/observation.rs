@@ -113,6 +113,8 @@ pub(crate) enum Observation<'a> {
     TopologyChanged { node: NodeId, before: &'a Topology },
     /// A change passes to a new leader.
     ChangeTakenOver { leader: NodeId, from: NodeId },
+    /// The new `leader` has found no trace of a join or a removal that its predecessor had begun.
+    ChangeLost { leader: NodeId, kind: ChangeKind },
     /// A change has completed or aborted.
     ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
     /// A join or a removal is complete, and has its report. `stored` has the keys after it.

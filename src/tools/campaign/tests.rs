@@ -240,6 +240,12 @@ fn removed_replica_counts_as_repaired() {
     assert_eq!(seed_run::play(&SeedPlan::draw(17_618, Profile::Default, None, 1_000)).violation, None);
 }
 
+/// A partition heals, and a removal goes to a leader that has not heard of its successor yet.
+#[test]
+fn deposed_leader_is_not_called_silent() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(27_345, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended. In the
 /// last seed it comes later, together with the next put.
 #[test]

@@ -130,6 +130,9 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
         Observation::ChangeTakenOver { leader, from } => {
             TraceEvent { what: TAKEN_OVER, peer: Some(from), number: epoch, ..at(leader, "change") }
         }
+        Observation::ChangeLost { leader, kind } => {
+            TraceEvent { what: end_name(kind, false), number: epoch, ..at(leader, "change") }
+        }
         Observation::ChangeEnded { leader, kind, outcome, .. } => {
             let peer = match kind {
                 ChangeKind::Task(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
@@ -139,7 +142,8 @@ fn event_of(world: &World, observation: Observation) -> Option<TraceEvent> {
                 ChangeOutcome::Complete(moved) if kind.is_repair() => moved.pairs.values().map(|pair| pair.keys).sum(),
                 _ => epoch,
             };
-            TraceEvent { what: end_name(kind, outcome), peer, number, ..at(leader, "change") }
+            let is_complete = matches!(outcome, ChangeOutcome::Complete(_));
+            TraceEvent { what: end_name(kind, is_complete), peer, number, ..at(leader, "change") }
         }
         _ => return None,
     })
@@ -185,7 +189,7 @@ fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u
 }
 
 /// Returns the trace's words for the end of a change.
-fn end_name(kind: ChangeKind, outcome: &ChangeOutcome) -> &'static str {
+fn end_name(kind: ChangeKind, is_complete: bool) -> &'static str {
     use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
     let (complete, aborted) = match kind {
         ChangeKind::Add => ("joining complete", "joining aborted"),
@@ -197,7 +201,7 @@ fn end_name(kind: ChangeKind, outcome: &ChangeOutcome) -> &'static str {
         ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair aborted"),
         ChangeKind::Resume => ("resumed change complete", "resumed change aborted"),
     };
-    if matches!(outcome, ChangeOutcome::Complete(_)) { complete } else { aborted }
+    if is_complete { complete } else { aborted }
 }
 
 /// Describes a message as `node` sees it. `peer` is the node at the other end.
