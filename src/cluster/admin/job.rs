@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 
 use super::settle::poll_settled;
 use super::validate::{check_ready, check_survivors, joiner, removal};
-use super::voters::{appoint_voters, hurry_election, is_stranded, tell_of_appointment};
+use super::voters::{appoint_voters, hurry_election, is_stranded, tell_of_appointment, tell_of_removal};
 use super::wait::{WaitTimer, poll_change, poll_idle_leader, poll_leader};
 use crate::api::{AdminCommand, AdminResult, Error, RepairReport, RestartReport, RingChangeReport};
 use crate::cluster::Cluster;
@@ -84,6 +84,7 @@ impl AdminJob {
             AdminCommand::Restart { label } => {
                 let (id, report) = cluster.restart_process(&label)?;
                 tell_of_appointment(cluster, id);
+                tell_of_removal(cluster, id);
 
                 if is_stranded(&cluster.world, id) {
                     // No other node is left to tell it the topology or to make it a voter.

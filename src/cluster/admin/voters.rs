@@ -56,9 +56,20 @@ pub(in crate::cluster) fn tell_of_appointment(cluster: &mut Cluster, id: NodeId)
     }
 }
 
-/// Returns true if `id` is the only node, and lacks the newest topology or a vote in it.
+/// Tells a restarted node that it has left the ring, if it has. Its host stays until its clients have their answers.
+///
+/// Its log may have lost the removal. If it was the last node, it would then elect itself, and agree on a second line of
+/// topologies.
+pub(super) fn tell_of_removal(cluster: &mut Cluster, id: NodeId) {
+    if cluster.world.nodes.get(&id).is_some_and(|host| host.is_retiring) {
+        let topology = Arc::clone(&cluster.world.topology);
+        cluster.with_node(id, |node, now| node.adopt(now, &topology));
+    }
+}
+
+/// Returns true if `id` is the only node and a member, and lacks the newest topology or a vote in it.
 pub(super) fn is_stranded(world: &World, id: NodeId) -> bool {
     let is_current = world.topology_at(id).is_some_and(|own| own.epoch() >= world.topology.epoch());
     let is_voter = world.topology.record().voters.contains(&id);
-    world.nodes.len() == 1 && !(is_current && is_voter)
+    world.nodes.len() == 1 && world.topology.label(id).is_some() && !(is_current && is_voter)
 }

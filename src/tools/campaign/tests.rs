@@ -240,6 +240,12 @@ fn removed_replica_counts_as_repaired() {
     assert_eq!(seed_run::play(&SeedPlan::draw(17_618, Profile::Default, None, 1_000)).violation, None);
 }
 
+/// The last node has left, but a client still waits for it. It then restarts from a log that has lost the removal.
+#[test]
+fn removed_last_node_does_not_lead_again() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(58_319, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// A partition heals, and a removal goes to a leader that has not heard of its successor yet.
 #[test]
 fn deposed_leader_is_not_called_silent() {
