@@ -240,6 +240,12 @@ fn removed_replica_counts_as_repaired() {
     assert_eq!(seed_run::play(&SeedPlan::draw(17_618, Profile::Default, None, 1_000)).violation, None);
 }
 
+/// A get gives up on a replica that owes it a value. It then finds a newer one, and writes that back to all replicas.
+#[test]
+fn forgotten_replica_does_not_count_as_repaired() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(47_966, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// The last node has left, but a client still waits for it. It then restarts from a log that has lost the removal.
 #[test]
 fn removed_last_node_does_not_lead_again() {

@@ -412,8 +412,13 @@ impl Exchange {
         if !is_simple || self.versions().any(|(node, it)| it > version && !acks.contains(node)) {
             return None;
         }
-        let stale: NodeList =
-            self.versions().filter(|(node, it)| *it < version && confirmed.contains(*node)).map(|it| it.0).collect();
+        // A get forgets the version of a replica that does not send its value.
+        let is_forgotten = |node: NodeId| {
+            let was_asked = self.requests.iter().any(|(to, _, question)| *to == node && *question == Question::Value);
+            was_asked && !acks.contains(node)
+        };
+        let repairs = self.versions().filter(|(node, it)| *it < version && confirmed.contains(*node));
+        let stale: NodeList = repairs.map(|(node, _)| node).filter(|node| !is_forgotten(*node)).collect();
         let has_sent = |node: &NodeId| self.entries().any(|(from, it)| from == *node && Some(it) == entry);
         if !is_subset(repaired, &stale) || !is_subset(&stale, repaired) {
             mismatch(format!("{} repaired replicas", repaired.len()), format!("the {} that were stale", stale.len()))
