@@ -72,6 +72,8 @@ pub(in crate::cluster) struct Watcher {
     pub last_puts: BTreeMap<Key, Time>,
     /// The last time at which a fault or a command may have taken acknowledged writes.
     pub last_loss: Time,
+    /// The nodes that `--force` has removed. Their hosts stay until their clients have their answers.
+    written_off: BTreeSet<NodeId>,
     /// The messages of each operation whose client is waiting.
     exchanges: BTreeMap<OperationId, Exchange>,
     /// The requests of the change that each running process has led last.

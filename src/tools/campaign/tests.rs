@@ -246,6 +246,12 @@ fn forgotten_replica_does_not_count_as_repaired() {
     assert_eq!(seed_run::play(&SeedPlan::draw(47_966, Profile::Default, None, 1_000)).violation, None);
 }
 
+/// A node restarts while `--force` removes it. It still runs, with its data, when a repair raises a floor.
+#[test]
+fn floor_ignores_a_node_removed_by_force() {
+    assert_eq!(seed_run::play(&SeedPlan::draw(58_196, Profile::Default, None, 1_000)).violation, None);
+}
+
 /// The last node has left, but a client still waits for it. It then restarts from a log that has lost the removal.
 #[test]
 fn removed_last_node_does_not_lead_again() {

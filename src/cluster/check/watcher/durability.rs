@@ -254,9 +254,8 @@ impl Checkers {
     /// version of each key on the other nodes.
     pub fn on_forced_removal(&mut self, world: &World, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
         // Only the watcher knows which versions a node has ever held.
-        if self.watcher.is_none() {
-            return;
-        }
+        let Some(watcher) = &mut self.watcher else { return };
+        watcher.written_off.extend(dead);
 
         let mut live = self.acks.live(world.latest_clock());
         let missing = live.find(|(key, write)| {

@@ -218,7 +218,8 @@ impl Watcher {
         let intact = |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
-        world.nodes.keys().filter_map(|other| intact(*other)).find_map(|other| {
+        let others = world.nodes.keys().filter(|other| !self.written_off.contains(other));
+        others.filter_map(|other| intact(*other)).find_map(|other| {
             let covered =
                 other.store().versions(&[range], None, usize::MAX).0.into_iter().filter(|(_, it)| *it <= floor);
             covered.into_iter().find_map(|(key, version)| {
