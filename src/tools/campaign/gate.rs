@@ -91,7 +91,8 @@ impl CoverageGate {
         let min_probes = (Probe::ALL.len() * percent).div_ceil(100) as u64;
         let probes = short("probes", totals.probes.len() as u64, min_probes);
         let lacks = [
-            short("operations", totals.ops(), seeds * OPS_PER_SEED),
+            // A seed that cannot be healed may end before its last operation.
+            short("operations", totals.ops(), seeds.saturating_sub(totals.stranded) * OPS_PER_SEED),
             short("faults", totals.faults(), faults),
             // A seed that ends without a leader skips the checks of the healing.
             short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),

@@ -44,3 +44,10 @@ fn gate_limits_leaderless_seeds() {
     (totals.seeds, totals.stranded) = (2_000, 21);
     assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);
 }
+
+#[test]
+fn leaderless_seed_may_lack_operations() {
+    let mut totals = totals(1_999_000, 300_000, &Probe::ALL);
+    (totals.seeds, totals.stranded) = (2_000, 1);
+    assert_eq!(CoverageGate::Ci.lacks(&totals), [""; 0]);
+}
