@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::save::SaveTarget;
+use super::spinner::ReleaseNote;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
 use crate::history::{self, Verdict};
@@ -40,6 +41,7 @@ pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> 
 fn read_and_judge(path: &Path, output: &mut Printer) -> Result<Verdict, CommandError> {
     let name = escape::path(path);
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "nothing was checked", remedy);
+    let _note = ReleaseNote::start();
     let clock = MonotonicClock::start();
     let mut report = |done: usize, all: usize| {
         if clock.now() > QUIET_TIME {

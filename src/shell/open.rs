@@ -5,7 +5,7 @@ use std::path::Path;
 use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
-use super::spinner::Spinner;
+use super::spinner::{ReleaseNote, Spinner};
 use super::{Printer, SessionOptions, ShellError};
 use crate::api::error::first_names;
 use crate::api::{Error, OpenReport};
@@ -33,7 +33,9 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         new_uid: boot_id::random(),
     });
     let spinner = Spinner::start("opening");
+    let note = ReleaseNote::start();
     let (simulated, opened) = SimSession::open(config, backing)?;
+    drop(note);
     drop(spinner);
 
     let cluster = &simulated.cluster;

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::save::SaveTarget;
+use super::spinner::ReleaseNote;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
 use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
@@ -16,7 +17,10 @@ use crate::tools::calculators;
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_query(query, "kvsim", None, editor::confirm)?;
     let interrupt = CtrlC::listen(None);
-    report(query.spec.name, calculators::answer(query, None, interrupt.flag()), target, format)
+    let note = ReleaseNote::start();
+    let findings = calculators::answer(query, None, interrupt.flag());
+    drop(note);
+    report(query.spec.name, findings, target, format)
 }
 
 /// Runs `kvsim benchmark --curve`, and perhaps saves it.
@@ -30,7 +34,9 @@ pub fn run_curve(
     let command = format!("kvsim benchmark --curve {}{}", curve.name(), CapacityFlags::of(config));
     let target = save.map(|path| SaveTarget::of_findings(path, command, None, editor::confirm)).transpose()?;
     let interrupt = CtrlC::listen(None);
+    let note = ReleaseNote::start();
     let findings = curve.measure(config, settings, &interrupt.flag());
+    drop(note);
     let findings =
         findings.map_err(|error| if error.is_interrupt() { demo::stopped("benchmark") } else { error.into() });
     report("benchmark", findings, target, format)

@@ -13,6 +13,7 @@ use super::complete::KnownNames;
 use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
+use super::spinner::ReleaseNote;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
 use crate::api::{Backend, Error, OpenTransactions};
 use crate::command::numbers::{plural, timespan};
@@ -498,11 +499,16 @@ impl Session {
             Command::Demo { chapter } => lesson::demo_command(chapter, cluster, output, interrupt, editor)?,
             Command::Benchmark { ops } => benchmark::run(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
+                let _note = ReleaseNote::start();
                 let findings = calculators::answer(&query, Some(cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }
-            _ => output.with_spinner(parsed, |parsed, output| simulated.execute(parsed, text, output))?,
+            _ => {
+                // A command on keys ends at its timeout, and is spared the thread.
+                let _note = parsed.command.keys().is_empty().then(ReleaseNote::start);
+                output.with_spinner(parsed, |parsed, output| simulated.execute(parsed, text, output))?
+            }
         }))
     }
 
