@@ -16,6 +16,7 @@ pub(crate) mod movement;
 #[cfg(feature = "cli")]
 mod open_transactions;
 #[cfg(feature = "cli")]
+#[allow(missing_docs, reason = "only `internals` exports it")]
 pub(crate) mod recording;
 #[cfg(feature = "cli")]
 mod report;

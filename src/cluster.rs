@@ -43,6 +43,7 @@ mod observers;
 pub(crate) mod record;
 mod recording;
 mod requests;
+pub(crate) mod rig;
 mod serving;
 mod workload;
 mod world;

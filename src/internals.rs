@@ -45,6 +45,12 @@ pub mod remote {
 }
 
 #[cfg(feature = "cli")]
+pub mod rig {
+    pub use crate::api::recording::RecordedEvent;
+    pub use crate::cluster::rig::{Rig, WorldView, violation};
+}
+
+#[cfg(feature = "cli")]
 pub mod shell {
     pub use crate::shell::*;
 }
@@ -63,4 +69,5 @@ pub mod types {
 
 #[cfg(feature = "cli")]
 pub use crate::cluster::record::explain::EVENT_KINDS;
+pub use crate::named_enum;
 pub use crate::ring::naive::NaiveRing;

@@ -459,7 +459,7 @@ impl Partition {
 }
 
 /// Parses a decimal integer as Redis does: a plus sign, a space or a leading zero makes it invalid.
-pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
+pub fn parse_integer(text: &[u8]) -> Option<i64> {
     let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
     if !is_canonical {
         return None;

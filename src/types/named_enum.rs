@@ -4,6 +4,8 @@
 //! library would build four more crates in place of this one macro.
 
 /// Defines an enum, with `ALL` variants in order and the `name` of each.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! named_enum {
     (
         $(#[$attribute:meta])* $vis:vis enum $type:ident {
