@@ -18,6 +18,7 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
+pub use self::run::print_error;
 use self::shared::{EngineChoice, SharedFlags};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
@@ -27,7 +28,7 @@ use crate::guide;
 use crate::remote;
 use crate::server::{node, redis};
 use crate::shell::{self, OutputFormat, SessionStatus};
-use crate::tools::{benchmark, campaign};
+use crate::tools::benchmark;
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
@@ -36,7 +37,7 @@ pub fn main() -> ExitCode {
         Ok(matches) => {
             let is_json = matches.get_one("format") == Some(&benchmark::Format::Json);
             let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
-            check_and_run(&matches, format).unwrap_or_else(|error| run::print_error(&error, format))
+            check_and_run(&matches, format).unwrap_or_else(|error| print_error(&error, format))
         }
         Err(error) => run::print_usage_error(&with_hint(error, &typed)),
     };
@@ -192,8 +193,6 @@ enum CliCommand {
     },
     /// Measure throughput and latency on this machine, in about ten seconds
     Benchmark(benchmark::Flags),
-    /// Run clusters under random faults, one per seed, and check every invariant
-    Simulate(campaign::CampaignFlags),
     /// Check whether a recorded history of reads and writes is linearizable
     #[command(after_help = CHECK_HELP)]
     Check {
@@ -234,7 +233,7 @@ enum CliCommand {
 impl Cli {
     /// Checks that the values of the flags go together.
     fn check_values(&self) -> Result<(), String> {
-        let SharedFlags { nodes, replicas, vnodes, seed, save, recover, data_dir, .. } = &self.shared;
+        let SharedFlags { replicas, vnodes, save, recover, data_dir, .. } = &self.shared;
         let SharedFlags { engine, set, connect, capacity, format, .. } = &self.shared;
         let is_script = self.commands.is_some() || self.action.is_some();
         let is_file = matches!(&self.action, Some(CliCommand::Run { file, .. }) if file.is_file() || !file.exists() && file != "-");
@@ -263,21 +262,6 @@ impl Cli {
                 "--curve cannot be used with --format csv: use json"
             }
             Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
-            Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
-                "--seed cannot be used with --seeds, --for, --minutes or --gate"
-            }
-            Some(CliCommand::Simulate(flags)) if seed.is_none() && flags.story.is_some() => {
-                "--story requires --seed: it names steps of that seed"
-            }
-            Some(CliCommand::Simulate(_)) if save.is_some() && seed.is_none() => {
-                "--save requires --seed: it records a single run"
-            }
-            Some(CliCommand::Simulate(_)) if *nodes == Some(0) => "simulate requires --nodes of at least 1",
-            Some(CliCommand::Simulate(flags))
-                if let Err(problem) = campaign::CampaignConfig::new(flags, *seed, *nodes, false).validate() =>
-            {
-                return Err(problem);
-            }
             Some(CliCommand::Lesson { name, answer }) if save.is_some() && (name.is_none() || answer.is_some()) => {
                 "--save requires a lesson, and cannot be used with --answer"
             }

@@ -1,4 +1,4 @@
-//! Commands that start clusters or models of their own: `kvsim benchmark`, `kvsim simulate` and the calculators.
+//! Commands that start clusters or models of their own: `kvsim benchmark`, the campaigns and the calculators.
 
 pub mod benchmark;
 pub mod calculators;

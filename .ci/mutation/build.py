@@ -37,7 +37,7 @@ mod library {
 
 
 def build(mutants):
-    """Returns the mutants that compile, and the programs by their kind: bin, lib (unit tests), test (planted bugs)."""
+    """Returns the mutants that compile, and the programs by kind: example (campaigns), lib (unit tests), test (planted bugs)."""
     planted.check()
     dropped = DROPPED.read_text().splitlines() if DROPPED.exists() else []
     while True:
@@ -92,7 +92,16 @@ def content_in_copy(path, mutants):
 
 def compile_copy():
     """Returns programs and errors. Errors come before code generation, so a failed build costs as little as a check."""
-    command = "cargo test --locked --no-run --lib --test planted --message-format json".split()
+    # `cargo test` would build the example as a test, without its `main`.
+    campaigns, errors = run_cargo("build --example simulate")
+    if errors:
+        return campaigns, errors
+    tests, errors = run_cargo("test --no-run --lib --test planted")
+    return campaigns | tests, errors
+
+
+def run_cargo(arguments):
+    command = f"cargo {arguments} --locked --profile checked --message-format json".split()
     settings = {"RUSTFLAGS": "--cfg kvsim_bugs --cap-lints allow", "CARGO_TARGET_DIR": str(FOLDER / "build")}
     cargo = subprocess.run(command, cwd=COPY, env=os.environ | settings, stdout=subprocess.PIPE)
     messages = [json.loads(line) for line in cargo.stdout.splitlines()]

@@ -32,7 +32,7 @@ def main(arguments):
         print("\n".join(f"{kind} {path}" for kind, path in programs.items()))
         return None
     selected = mutants if is_drawn else select(mutants, arguments)
-    seeds = trials.seeds(programs["bin"])
+    seeds = trials.seeds(programs["example"])
     modules = {mutant.module for mutant in selected}
     tests = [test for test in trials.unit_tests(programs["lib"]) if test.module in modules]
     for count, _ in enumerate(in_parallel(trials.Trial.measure, seeds + tests), start=1):

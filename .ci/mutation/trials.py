@@ -52,7 +52,7 @@ class Trial:
 
 
 def seeds(program):
-    command = [program, "simulate", "--threads=1", f"--ops={OPS_PER_SEED}"]
+    command = [program, "--threads=1", f"--ops={OPS_PER_SEED}"]
     return [
         Trial(f"seed {seed} of {profile}", [*command, f"--profile={profile}", f"--seeds={seed}..{seed + 1}"])
         for seed, profile in enumerate(PROFILES * SEEDS_PER_PROFILE, start=1)

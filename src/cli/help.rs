@@ -57,7 +57,6 @@ A distributed key-value store for learning: use it, break it, rewind it.
   kvsim run FILE     run a script; kvsim -c 'put a 1; get a' runs one line
   kvsim serve        serve a cluster to Redis clients
   kvsim node PORT    run a node as a real process; kvsim client talks to it
-  kvsim simulate     test clusters under random faults
 ";
 
 const MORE: &str = "\

@@ -13,9 +13,8 @@ use crate::guide;
 use crate::server::{node, redis};
 use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
 use crate::tools::benchmark;
-use crate::tools::campaign::{self, CampaignConfig, CampaignStatus};
 
-/// Set by Ctrl-C to stop a benchmark or a campaign.
+/// Set by Ctrl-C to stop a benchmark.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the subcommand of arguments that have been checked.
@@ -58,16 +57,6 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.as_deref(), format)?
         }
         CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
-        CliCommand::Simulate(flags) => {
-            let config = CampaignConfig::new(&flags, shared.seed, shared.nodes, format == OutputFormat::Json);
-            if let Some(path) = &shared.save
-                && let Err(error) = shell::save_seed(&config, path)
-            {
-                print_error(&error.into(), OutputFormat::Text)
-            } else {
-                simulate(&config)?
-            }
-        }
         CliCommand::Check { file } => shell::check_history(&file, format, shared.save.as_deref())?,
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
         CliCommand::Serve(flags) => redis::run(&shared.serve(flags), &mut print_line).map(done)?,
@@ -114,24 +103,8 @@ fn benchmark(settings: &benchmark::Settings) -> SessionStatus {
     SessionStatus::Failed
 }
 
-fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
-    let _ = ctrlc::set_handler(|| {
-        if INTERRUPTED.swap(true, Ordering::Relaxed) {
-            process::exit(SessionStatus::Interrupted as i32);
-        }
-        eprint_line("stopping after the running seeds finish; press Ctrl-C again to stop now");
-    });
-    // The campaign reports a panic as the failure of its seed, so the default hook need not print it.
-    std::panic::set_hook(Box::new(|_| {}));
-
-    match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
-        CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
-        status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),
-    }
-}
-
 /// Prints an error with its hint, and returns the exit status.
-pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus {
+pub fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus {
     if let Some(error) = error.downcast_ref() {
         return print_usage_error(error);
     }

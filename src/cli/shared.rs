@@ -261,8 +261,6 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         "benchmark" => {
             is_of_queues || among("nodes replicas vnodes sync consistency seed format save hedge resend_budget")
         }
-        // The seeds choose everything else.
-        "simulate" => among("seed nodes format save"),
         // It runs no cluster.
         "check" => among("format save"),
         // It is one node, with the machine's clock and network.
@@ -287,11 +285,6 @@ pub(super) fn unsupported_flags(subcommand: &str) -> Vec<Arg> {
 pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
     let reword = |flag: &Arg| {
         let help = match (subcommand, flag.get_id().as_str()) {
-            ("simulate", "nodes") => "Number of nodes at the start [default: 1 to 6, drawn from each seed]",
-            ("simulate", "seed") => "Run only this seed",
-            ("simulate", "save") => {
-                "With --seed: save the run as a replay page (.html), events (.jsonl) or a picture (.svg)"
-            }
             ("benchmark", "nodes") => "Number of nodes [default: 5]",
             ("benchmark", "save") => "With --curve: save it as a page (.html) or a picture (.svg)",
             ("benchmark", "capacity") => "With --curve: requests that each node serves per second [default: 1000]",

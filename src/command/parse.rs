@@ -83,7 +83,7 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
 const MAX_REPEATED: usize = 60;
 
 /// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
-const SUBCOMMANDS: [&str; 4] = ["ui", "guide", "serve", "simulate"];
+const SUBCOMMANDS: [&str; 3] = ["ui", "guide", "serve"];
 
 #[cfg(test)]
 mod tests;

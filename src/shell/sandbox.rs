@@ -11,9 +11,9 @@ use super::save::{SaveTarget, SessionExport, not_written};
 use super::script::{Script, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
+use crate::cluster::Cluster;
 use crate::command::{CommandError, Response};
 use crate::page::svg;
-use crate::tools::campaign::{self, CampaignConfig};
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
 ///
@@ -80,11 +80,11 @@ pub fn lesson(
     }
 }
 
-/// Plays the first seed of a campaign with a recorder, and saves it. The confirmation goes to standard error.
-pub fn save_seed(config: &CampaignConfig, path: &Path) -> Result<(), ShellError> {
+/// Saves the seed that `record` plays, for `cargo simulate --save`. The confirmation goes to standard error.
+pub fn save_seed(path: &Path, record: impl FnOnce() -> Option<Cluster>) -> Result<(), ShellError> {
     let target = SaveTarget::of_flag(path, None)?;
-    let cluster = campaign::record(config)
-        .ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
+    let cluster =
+        record().ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
     let recordings = vec![cluster.recording(&format!("Seed {} of a campaign", cluster.config().seed))];
     let script = Err("a script cannot express the concurrent clients of a seed");
     let saved = target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;

@@ -1,4 +1,4 @@
-//! `kvsim simulate`: whole clusters under random faults, seed by seed, with every invariant checked.
+//! `cargo simulate`: whole clusters under random faults, seed by seed, with every invariant checked.
 //!
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose watcher checks every event. Then the faults end, and the cluster has to
@@ -41,7 +41,7 @@ use crate::command::numbers::{counted, grouped};
 use crate::command::render::{TextStyle, TextWriter};
 use crate::command::{grammar::ArgKind, units};
 
-/// The flags of `kvsim simulate` itself.
+/// The flags that choose the seeds and their faults.
 #[derive(clap::Args, Clone, Debug)]
 pub struct CampaignFlags {
     /// Run seeds A to B, excluding B; --seed N runs a single seed [default: 1..1001]
@@ -113,7 +113,7 @@ pub struct CampaignConfig {
 }
 
 impl CampaignConfig {
-    /// Combines the flags of `simulate` with the global flags that it takes.
+    /// Combines the flags with `--seed`, `--nodes` and `--format`.
     pub fn new(flags: &CampaignFlags, seed: Option<u64>, nodes: Option<u16>, json: bool) -> CampaignConfig {
         let CampaignFlags { gate, profile, ops, .. } = *flags;
         let duration = flags.duration.or(flags.minutes.map(|minutes| Duration::from_mins(minutes.into())));

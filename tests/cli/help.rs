@@ -176,13 +176,13 @@ fn man_pages_cover_program_and_subcommands() {
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
     assert!(text(&unknown.stderr).contains(
-        "expected one of run, demo, lesson, ui, benchmark, simulate, check, node, serve, client, completions, guide, man"
+        "expected one of run, demo, lesson, ui, benchmark, check, node, serve, client, completions, guide, man"
     ));
 }
 
 #[test]
 fn help_fits_80_columns() {
-    for words in ["help all", "help simulate", "help hint"] {
+    for words in ["help all", "help benchmark", "help hint"] {
         assert_eq!(printed(words).lines().find(|line| line.chars().count() > 80), None, "{words}");
     }
     assert!(printed("help hint").contains(" events --kind hint\n"), "an example breaks between its commands");
@@ -191,7 +191,6 @@ fn help_fits_80_columns() {
 #[test]
 fn shared_flags_have_help_for_their_subcommand() {
     let help = |subcommand| Vec::from_iter(printed(&format!("help {subcommand}")).split_whitespace()).join(" ");
-    assert!(help("simulate").contains("drawn from each seed") && !help("simulate").contains(".kvsim"));
     assert!(help("check").contains("(.html)") && !help("check").contains(".svg"));
     assert!(!help("benchmark").contains("0 for none"));
     assert!(help("run").contains("0 for none") && help("run").contains(".kvsim"));

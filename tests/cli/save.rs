@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::cli::{kvsim, objects, parsed, text};
+use crate::cli::{kvsim, objects, parsed, simulate, text};
 
 const LECTURE: &str = include_str!("../../examples/lecture.kvsim");
 const ROUGH: &str = "put a 1; duplicate 20%; drop 10%; kill node2; advance 5s; put a 2; del b; restart node2; pause node3; \
@@ -148,8 +148,11 @@ fn recording_does_not_change_a_run() {
     use kvsim::internals::campaign::profile::Profile;
     use kvsim::internals::campaign::seed_run;
     for (seed, profile) in (1..).zip(Profile::ALL) {
-        let arguments = ["simulate", "--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200"];
-        let events = objects(saved("a.jsonl", &arguments).0.as_bytes());
+        let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.jsonl"];
+        let folder = tempdir().unwrap();
+        let output = simulate::program(folder.path()).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let events = objects(&fs::read(folder.path().join("a.jsonl")).unwrap());
         let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
         assert_eq!(events[0]["event_hash"], format!("{:016x}", unrecorded.hash));
         assert_connected(&events);
@@ -246,7 +249,6 @@ fn save_rejects_existing_or_invalid_paths() {
         (&["-c", "save old.html"][..], "the file exists"),
         (&["-c", "put a 1", "--save", "old.html"], "the file exists"),
         (&["demo", "1", "--save", "old.html"], "the file exists"),
-        (&["simulate", "--seed", "1", "--save", "old.html"], "the file exists"),
         (&["-c", "save a.png"], "unknown file extension"),
         (&["-c", "put a 1", "--save", "no/a.html"], "its directory cannot be written"),
         (&["--data-dir", "data", "-c", "save data/a.html"], "inside the data directory"),

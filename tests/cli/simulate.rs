@@ -1,10 +1,24 @@
-//! `kvsim simulate`: its text and JSON output, and invalid arguments.
+//! `cargo simulate`: its text and JSON output, and invalid arguments.
+//!
+//! These tests run an example. `cargo test` builds it, but `cargo test --test integration` does not.
 
-use crate::cli::{kvsim, parsed, text};
+use std::env::consts::EXE_SUFFIX;
+use std::path::Path;
+use std::process::Command;
+
+use crate::cli::{parsed, text};
+
+/// The program that `cargo simulate` runs, in `folder`.
+pub(super) fn program(folder: &Path) -> Command {
+    let path = Path::new(env!("CARGO_BIN_EXE_kvsim")).with_file_name(format!("examples/simulate{EXE_SUFFIX}"));
+    assert!(path.exists(), "{} is missing: run `cargo build --example simulate` with this profile", path.display());
+    let mut command = Command::new(path);
+    command.current_dir(folder);
+    command
+}
 
 fn simulate(flags: &str) -> (Option<i32>, String, String) {
-    let folder = std::env::temp_dir();
-    let output = kvsim(&folder).arg("simulate").args(flags.split_whitespace()).output();
+    let output = program(&std::env::temp_dir()).args(flags.split_whitespace()).output();
     let output = output.unwrap_or_else(|error| panic!("the program does not run: {error}"));
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
@@ -72,14 +86,26 @@ fn invalid_arguments_are_rejected() {
         ("--seed 2 --story nodes=3,end=9,plan=1", "--story belongs to another run"),
         ("--seed 2 --story nodes=3,end=0,0", "--story names step 0"),
         ("--nodes 0", "requires --nodes of at least 1"),
-        ("--sync always", "simulate does not take --sync"),
+        ("--sync always", "unexpected argument '--sync'"),
+        ("--save a.html", "--save requires --seed"),
         ("--profile nonsense", "possible values: default"),
-        ("--format csv", "only benchmark supports --format csv"),
+        ("--format csv", "possible values: text, json"),
     ] {
         let (code, out, said) = simulate(flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{flags}");
         assert!(said.starts_with("KV-E401 ") && said.contains(why), "{flags}: {said}");
     }
+}
+
+#[test]
+fn save_keeps_an_existing_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let old = folder.path().join("old.html");
+    std::fs::write(&old, "old").unwrap();
+    let output = program(folder.path()).args(["--seed", "1", "--save", "old.html"]).output().unwrap();
+    assert_eq!((output.status.code(), text(&output.stdout).as_str()), (Some(1), ""));
+    assert!(text(&output.stderr).contains("the file exists"), "{}", text(&output.stderr));
+    assert_eq!(std::fs::read_to_string(&old).unwrap(), "old");
 }
 
 /// A single node has no replica to recover from. With two nodes, only one votes.
@@ -96,7 +122,7 @@ fn smallest_clusters_pass_campaigns() {
 fn closed_pipe_keeps_the_exit_code() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    let status = program.args(["simulate", "--seed", "3", "--ops", "10"]).stdout(writer).status().unwrap();
+    let mut program = program(&std::env::temp_dir());
+    let status = program.args(["--seed", "3", "--ops", "10"]).stdout(writer).status().unwrap();
     assert_eq!(status.code(), Some(0));
 }

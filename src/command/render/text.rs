@@ -332,7 +332,7 @@ fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
         for line in flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)) {
             out.dim(&line);
         }
-        out.dim("not checked here, only by kvsim simulate:");
+        out.dim("not checked here, only by cargo simulate:");
         for (name, what) in &report.unchecked {
             out.dim(&format!("  {name}: {what}"));
         }

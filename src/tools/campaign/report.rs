@@ -112,7 +112,7 @@ pub(super) fn replay(page: &mut TextWriter, config: &CampaignConfig, seed: u64, 
 fn command(config: &CampaignConfig, seed: u64, story: Option<&Story>) -> String {
     let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     let story = story.map(|story| format!(" --story {story}")).unwrap_or_default();
-    format!("kvsim simulate --seed {seed} --profile {}{nodes} --ops {}{story}", config.profile.name(), config.ops)
+    format!("cargo simulate --seed {seed} --profile {}{nodes} --ops {}{story}", config.profile.name(), config.ops)
 }
 
 /// Writes the steps that lead to a violation, and the last messages about its key before it. `plans` are the seed's own

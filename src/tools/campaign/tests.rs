@@ -504,7 +504,7 @@ fn failure_report_matches_snapshot() {
     report::replay(&mut page, &settings, 5, &"nodes=3,end=4,outage,0,2,3".parse().unwrap());
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
-    to reproduce: kvsim simulate --seed 5 --profile network --ops 30
+    to reproduce: cargo simulate --seed 5 --profile network --ops 30
     shrunk from 30 operations and 5 other steps to 2 operations and 1 other step: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
             0 us  put quorum1 7... --consistency quorum
@@ -524,7 +524,7 @@ fn failure_report_matches_snapshot() {
        900 us      ├──────►│     put (sent 10 us)
 
     to play only these steps (add --save FILE.html to watch them):
-      kvsim simulate --seed 5 --profile network --ops 30 --story nodes=3,end=4,outage,0,2,3
+      cargo simulate --seed 5 --profile network --ops 30 --story nodes=3,end=4,outage,0,2,3
     ");
 }
 
