@@ -25,7 +25,7 @@
 //!
 //! Tests: `tests/cluster/` drives the public API, one file per topic. The golden scripts of
 //! `tests/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
-//! checkers. Campaigns (`cargo simulate`) run all of it under random faults.
+//! checkers. Campaigns (`tests/campaign`) run all of it under random faults.
 
 mod admin;
 mod backend;

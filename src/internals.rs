@@ -3,11 +3,6 @@
 #![allow(missing_docs, reason = "each module has the docs of the one that it mirrors")]
 
 #[cfg(feature = "cli")]
-pub mod campaign {
-    pub use crate::tools::campaign::*;
-}
-
-#[cfg(feature = "cli")]
 pub mod cli {
     pub use crate::cli::*;
 }

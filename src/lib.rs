@@ -26,7 +26,7 @@
 //! ```text
 //! cli                          arguments and exit codes
 //! shell                        the prompt, scripts, undo, the demo and the lessons
-//! server, tools                Redis, HTTP, kvsim node; benchmark, campaigns, calculators
+//! server, tools                Redis, HTTP, kvsim node; benchmark, calculators
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
 //! engine                       real stores as a backend: etcd, Valkey, Redis

@@ -3,6 +3,9 @@
 //! `cargo test --test integration cli::scripts` runs one module. `Cargo.toml` lists the few tests that need a program
 //! of their own.
 
+#[cfg(feature = "cli")]
+#[expect(dead_code, reason = "`tests/simulate.rs` uses the rest")]
+mod campaign;
 mod cities;
 mod cli;
 mod cluster;

@@ -4,6 +4,8 @@
 
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
 
+mod campaign;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::{self, ExitCode};
@@ -15,7 +17,7 @@ use kvsim::internals::cli::print_error;
 use kvsim::internals::shell::{self, OutputFormat, SessionStatus};
 use kvsim::internals::types::MAX_NODES;
 
-use kvsim::internals::campaign::{self, CampaignConfig, CampaignFlags, CampaignStatus};
+use self::campaign::{CampaignConfig, CampaignFlags, CampaignStatus};
 
 /// The allocator of the program `kvsim`.
 #[cfg(feature = "mimalloc")]

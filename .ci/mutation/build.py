@@ -16,6 +16,8 @@ COPY = FOLDER / "copy"
 # Lists the mutants that do not compile. Trying them again would touch the copy, and cost a build in every run.
 DROPPED = FOLDER / "dropped"
 SOURCES = ["Cargo.*", "README.md", "benches/**/*", "examples/**/*", "src/**/*", "tests/**/*"]
+# The modules that tests/planted.rs shares with tests/integration.rs, which runs their unit tests.
+RIG = ("tests/campaign",)
 # The tests of `protocol::ring_change` need replicas, and those of the library's calls need only its public items. So they
 # lie in tests/. In the copy they are unit tests.
 LIBRARY_END = """
@@ -80,11 +82,12 @@ def content_in_copy(path, mutants):
         # Before all other modules, because they use its macro.
         content = content.replace(b"\npub mod ", b"\n#[macro_use]\npub mod planted;\npub mod ", 1)
         content += LIBRARY_END.encode()
-    if path == Path("src/tools/campaign/shrink.rs"):
+    if path == Path("tests/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.
         content, count = re.subn(rb"\bfn shrink\(\s*plan\b[^{]*\{", rb"\g<0> return Story::of(plan);", content)
         assert count == 1, f"{path} has no `fn shrink(plan, ..)`"
-    if path.parts[0] == "src" and path.suffix == ".rs" and rules.module_of(path) not in rules.SHARES:
+    is_other_module = path.parts[0] == "src" and path.suffix == ".rs" and rules.module_of(path) not in rules.SHARES
+    if is_other_module or path.as_posix().startswith(RIG):
         # The tests of other modules never run here, and take minutes to compile.
         content = content.replace(b"#[test]", b"#[cfg(false)]")
     return content

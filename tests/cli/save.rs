@@ -9,6 +9,9 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
+use crate::campaign::plan::SeedPlan;
+use crate::campaign::profile::Profile;
+use crate::campaign::seed_run;
 use crate::cli::{kvsim, objects, parsed, simulate, text};
 
 const LECTURE: &str = include_str!("../../examples/lecture.kvsim");
@@ -144,9 +147,6 @@ fn saved_files_are_deterministic() {
 
 #[test]
 fn recording_does_not_change_a_run() {
-    use kvsim::internals::campaign::plan::SeedPlan;
-    use kvsim::internals::campaign::profile::Profile;
-    use kvsim::internals::campaign::seed_run;
     for (seed, profile) in (1..).zip(Profile::ALL) {
         let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.jsonl"];
         let folder = tempdir().unwrap();

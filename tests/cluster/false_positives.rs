@@ -3,16 +3,16 @@
 //!
 //! Where the order of a few messages matters, a test tries many moments.
 
+use NemesisOp::{BackUp, Join, Repair, Restart, Together};
+use PlanStep::{Advance, Nemesis};
 use kvsim::api::{DiskCorruption, HealScope, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
-use kvsim::internals::campaign::profile::Profile;
-use kvsim::internals::campaign::seed_run::{SeedOutcome, play};
 use kvsim::internals::storage::log::SyncPolicy;
 use kvsim::internals::types::{Level, Limits, Time};
 
-use NemesisOp::{BackUp, Join, Repair, Restart, Together};
-use PlanStep::{Advance, Nemesis};
+use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::{SeedOutcome, play};
 
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]

@@ -6,15 +6,15 @@ use kvsim::api::{
     Backend, Condition, ErrorCode, KeyAction, KeyChange, KeyRequest, KeyWrite, RequestOptions, Simulator, Transaction,
 };
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::campaign::plan::SeedPlan;
-use kvsim::internals::campaign::profile::Profile;
-use kvsim::internals::campaign::seed_run::play;
 use kvsim::internals::storage::disk::MemoryDisk;
 use kvsim::internals::types::rng::Rng;
 use kvsim::internals::types::{Key, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
+use crate::campaign::plan::SeedPlan;
+use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::play;
 
 const ACCOUNTS: usize = 8;
 

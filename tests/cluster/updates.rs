@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use kvsim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::campaign::plan::SeedPlan;
-use kvsim::internals::campaign::profile::Profile;
-use kvsim::internals::campaign::seed_run::play;
 use kvsim::internals::storage::disk::MemoryDisk;
 use kvsim::internals::types::Time;
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};
+use crate::campaign::plan::SeedPlan;
+use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::play;
 
 const CLIENTS: usize = 16;
 

@@ -11,14 +11,14 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
+use kvsim::api::{Error, TracedMessage};
+use kvsim::cluster::{AdminJob, Backing, Cluster, Probe};
+use kvsim::internals::rig::{self, RecordedEvent, Rig};
+use kvsim::internals::storage::disk::{Disk, MemoryDisk};
+use kvsim::internals::types::{ErrorCode, Time};
+
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
-use crate::api::recording::RecordedEvent;
-use crate::api::{Error, TracedMessage};
-use crate::cluster::check::rules;
-use crate::cluster::{AdminJob, Backing, Cluster, Probe};
-use crate::storage::disk::{Disk, MemoryDisk};
-use crate::types::{ErrorCode, Time};
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
@@ -99,7 +99,7 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 
     let (what, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
-        Ok(Err(error)) => (rules::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
+        Ok(Err(error)) => (rig::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
         Err(panic) => (panic_text(&*panic), plan.steps.len()),
     };
     SeedOutcome { violation: Some(Violation { what, at: Time(0), steps }), ..SeedOutcome::default() }
@@ -146,7 +146,7 @@ enum EarlyEnd {
 type RunResult<T = ()> = Result<T, EarlyEnd>;
 
 fn violation<T>(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> RunResult<T> {
-    Err(EarlyEnd::Violation(rules::violation(invariant, subject, found, expected)))
+    Err(EarlyEnd::Violation(rig::violation(invariant, subject, found, expected)))
 }
 
 /// Ends the run if there is a violation.
@@ -260,16 +260,15 @@ impl<'a> SeedRun<'a> {
         let key = outcome.violation.as_ref().and_then(|violation| violation.key(&clients.keys));
         let messages_about = key.map(|key| (key.clone(), cluster.messages_about(key.as_bytes())));
 
-        let network = cluster.world().network();
-        let hits = [network.drop.hits, network.duplicate.hits, network.corrupt.hits];
+        let hits = cluster.world_view().message_faults();
         outcome.faults.extend(["message lost", "message repeated", "message damaged"].into_iter().zip(hits));
         outcome.probes.extend(cluster.probes());
 
         SeedOutcome {
             answers: clients.answers,
-            messages: cluster.world().messages_sent(),
+            messages: cluster.world_view().messages_sent(),
             latency: clients.latency,
-            terms: cluster.world().elected_term,
+            terms: cluster.world_view().elected_term(),
             took: cluster.now(),
             hash: cluster.event_hash(),
             messages_about,

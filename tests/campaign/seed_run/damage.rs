@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use kvsim::api::{Error, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Probe};
+use kvsim::internals::rig::{self, Rig};
+use kvsim::internals::storage::disk::Disk;
+use kvsim::internals::types::Level;
+
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};
-use crate::api::{Error, RequestOptions};
-use crate::cluster::check::rules;
-use crate::cluster::{Backing, Cluster, ClusterConfig, Probe};
-use crate::storage::disk::Disk;
-use crate::types::Level;
 
 impl SeedRun<'_> {
     pub(super) fn damage_all_logs(&mut self) -> RunResult {
@@ -25,9 +26,9 @@ impl SeedRun<'_> {
 
         let labels: Vec<String> = self.labels().collect();
         // Damage differs from a torn tail only where a later record says that the place was synced.
-        let sealed = self.cluster.world().seal_logs().map_err(io::Error::other);
+        let sealed = self.cluster.seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
-        let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
+        let damaged = sealed.and_then(|()| flip_bits(&*self.disk, &labels, &keys));
         let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
         match reopened {
             Ok(found) => ensure_none(found)?,
@@ -55,7 +56,7 @@ impl SeedRun<'_> {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
                 let expected = "its last one, which one damaged log still had";
-                return Ok(Some(rules::violation("KV-1", key, shown_value(found.as_deref()), expected)));
+                return Ok(Some(rig::violation("KV-1", key, shown_value(found.as_deref()), expected)));
             }
         }
         Ok(cluster.check().violations.into_iter().next())

@@ -3,7 +3,7 @@
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose watcher checks every event. Then the faults end, and the cluster has to
 //! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
-//! also checked for [linearizability](crate::history::zones).
+//! also checked for [linearizability](kvsim::internals::history::zones).
 //!
 //! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!
@@ -11,7 +11,7 @@
 //! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
 //!
 //! Tests: `tests.rs`, `gate/tests.rs` and `shrink/tests.rs` here; `tests/cli/simulate.rs` for the command;
-//! `tests/planted/main.rs` shows that the checkers catch planted bugs.
+//! `tests/planted.rs` shows that the checkers catch planted bugs.
 
 pub mod plan;
 pub mod profile;
@@ -34,12 +34,12 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
+use kvsim::cluster::Cluster;
+use kvsim::internals::command::numbers::{counted, grouped};
+use kvsim::internals::command::render::{TextStyle, TextWriter};
+use kvsim::internals::command::{grammar::ArgKind, units};
 
 use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, runner::Campaign, seed_run::Violation, story::Story};
-use crate::cluster::Cluster;
-use crate::command::numbers::{counted, grouped};
-use crate::command::render::{TextStyle, TextWriter};
-use crate::command::{grammar::ArgKind, units};
 
 /// The flags that choose the seeds and their faults.
 #[derive(clap::Args, Clone, Debug)]

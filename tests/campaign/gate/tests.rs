@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::tools::campaign::seed_run::SeedOutcome;
+use crate::campaign::seed_run::SeedOutcome;
 
 fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
     let outcome = SeedOutcome {

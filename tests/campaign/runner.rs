@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{sync::mpsc, thread};
 
+use kvsim::internals::rig::violation;
+
 use super::seed_run::{SeedOutcome, Violation, play};
 use super::{CampaignConfig, CampaignStatus, gate::Totals};
-use crate::cluster::check::rules::violation;
 
 /// A campaign that has ended.
 #[derive(Debug, Default)]

@@ -8,9 +8,11 @@
 
 use std::fmt;
 
-use crate::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
-use crate::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
-use crate::types::{Level, Time, named_enum};
+use kvsim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
+use kvsim::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::named_enum;
+use kvsim::internals::rig::Rig;
+use kvsim::internals::types::{Level, Time};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -284,7 +286,9 @@ impl NemesisOp {
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
             // With an older topology the node would act on that until it meets a witness, which no contract covers.
-            NemesisOp::Damage { node, damage: DiskCorruption::Backup } if !cluster.world().has_current_backup(node) => {
+            NemesisOp::Damage { node, damage: DiskCorruption::Backup }
+                if !cluster.world_view().has_current_backup(node) =>
+            {
                 cluster.kill(node)?
             }
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,

@@ -17,11 +17,14 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use kvsim::internals::campaign::plan::SeedPlan;
-use kvsim::internals::campaign::profile::Profile;
-use kvsim::internals::campaign::seed_run::{SeedOutcome, play};
 use kvsim::planted::{Bug, choose};
 
+use crate::campaign::plan::SeedPlan;
+use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::{SeedOutcome, play};
+
+mod campaign;
+#[path = "planted/scenarios.rs"]
 mod scenarios;
 
 /// How a bug is looked for.

@@ -1,10 +1,12 @@
+use kvsim::api::{DiskCorruption, MessageEnd, TracedMessage};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Probe};
+use kvsim::internals::rig::Rig;
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::{Level, Time};
+
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
-use crate::api::{DiskCorruption, MessageEnd, TracedMessage};
-use crate::cluster::{Backing, Cluster, ClusterConfig, Probe};
-use crate::storage::log::SyncPolicy;
-use crate::types::{Level, Time};
 
 const PROFILES: [Profile; 6] =
     [Profile::Default, Profile::Network, Profile::Disk, Profile::Membership, Profile::Skew, Profile::BeyondBudget];

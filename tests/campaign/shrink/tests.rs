@@ -1,7 +1,8 @@
+use kvsim::internals::types::Time;
+
 use super::*;
-use crate::tools::campaign::plan::{NemesisOp, PlanOp, PlanRequest};
-use crate::tools::campaign::profile::Profile;
-use crate::types::Time;
+use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest};
+use crate::campaign::profile::Profile;
 
 /// Fails where `is_it` holds of the plan.
 fn fails(is_it: impl Fn(&SeedPlan) -> bool) -> impl Fn(&SeedPlan) -> SeedOutcome {

@@ -1,6 +1,7 @@
 //! Profiles: the faults that a campaign may turn on, and how often each is drawn.
 
-use crate::types::{named_enum, rng::Rng};
+use kvsim::internals::named_enum;
+use kvsim::internals::types::rng::Rng;
 
 named_enum! {
     /// A set of faults for a campaign.

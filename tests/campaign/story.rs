@@ -5,10 +5,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use kvsim::internals::types::MAX_NODES;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::plan::{PlanStep, SeedPlan};
-use crate::types::MAX_NODES;
 
 /// A part of a plan. Steps are numbered from 0.
 #[derive(Clone, PartialEq, Eq, Debug)]

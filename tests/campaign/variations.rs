@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::api::{Fault, HealScope};
+use kvsim::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
+use kvsim::internals::types::Time;
+use kvsim::internals::types::rng::{Rng, RngStreams};
+
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::{transactions, updates};
-use crate::api::{Fault, HealScope};
-use crate::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
-use crate::types::Time;
-use crate::types::rng::{Rng, RngStreams};
 
 impl SeedPlan {
     /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.

@@ -5,14 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::api::{Error, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
+use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
+use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::types::Time;
+
 use super::plan::{PlanOp, PlanRequest, number_of, value_of};
 use super::transactions::TransactionClients;
 use super::updates::HotClients;
-use crate::api::{Error, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
-use crate::cluster::check::rules::violation;
-use crate::cluster::{Cluster, OperationId};
-use crate::history::zones::{self, HistoryAction, HistoryEntry};
-use crate::types::Time;
 
 /// The requests of a plan that were started so far.
 #[derive(Debug, Default)]
@@ -188,8 +189,7 @@ fn first_anomaly(history: &[HistoryEntry<String>]) -> Option<(Time, String)> {
 
 fn ignores_expiry(cluster: &Cluster, read: &ReadReport, start: Time) -> bool {
     // A node decides on expiry by its own clock, which may be wrong in either direction.
-    let faults = &cluster.world().faults;
-    let (behind, ahead) = if faults.clocks_right_since() <= start { (0, 0) } else { faults.skew_range };
+    let (behind, ahead) = cluster.world_view().skew_since(start);
     let answered = start.plus(read.took);
     read.expires.is_some_and(|expires| match read.value {
         Some(_) => expires.plus(Time(behind.unsigned_abs())) <= answered,

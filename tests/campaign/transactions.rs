@@ -1,7 +1,7 @@
 //! The clients of the profile `transactions`: transactions, conditional writes and plain requests on a few keys (KV-15).
 //!
 //! There are two sets of keys. Each write of a *register* has a value of its own, and the history must have no
-//! [cycle of dependencies](crate::history::find_isolation_anomaly). *Accounts* begin empty, may be overdrawn, and are deleted
+//! [cycle of dependencies](kvsim::internals::history::find_isolation_anomaly). *Accounts* begin empty, may be overdrawn, and are deleted
 //! when they are empty; every transaction that reads them all must find the sum 0.
 //!
 //! As for [hot keys](super::updates), a condition is the last value that any client has seen, and each period in which the
@@ -9,14 +9,15 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
+use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Condition, Key, KeyChange, KeyWrite, Level, Time, Transaction, Value, parse_integer};
+
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
 use super::updates::Periods;
-use crate::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
-use crate::cluster::check::rules::violation;
-use crate::cluster::{Cluster, OperationId};
-use crate::history::{ObservedTransaction, find_isolation_anomaly};
-use crate::types::rng::Rng;
-use crate::types::{Condition, Key, KeyChange, KeyWrite, Level, Time, Transaction, Value, parse_integer};
 
 /// Turns many requests of a plan into requests for registers and accounts.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {

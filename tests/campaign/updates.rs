@@ -8,14 +8,15 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::command::numbers::counted;
+use kvsim::internals::history::{self, Action, Moment, Operation, Outcome};
+use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Condition, KeyChange, Level, Time, Value, Version, parse_integer};
+
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
-use crate::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
-use crate::cluster::check::rules::violation;
-use crate::cluster::{Cluster, OperationId};
-use crate::command::numbers::counted;
-use crate::history::{self, Action, Moment, Operation, Outcome};
-use crate::types::rng::Rng;
-use crate::types::{Condition, KeyChange, Level, Time, Value, Version, parse_integer};
 
 /// Turns most requests of a plan into requests for hot keys.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {

@@ -5,17 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
+use kvsim::cluster::{Cluster, OperationId, Probe};
+use kvsim::internals::command::numbers::counted;
+use kvsim::internals::node::SWEEP_EVERY;
+use kvsim::internals::rig::{RecordedEvent, Rig};
+use kvsim::internals::types::{Level, Time};
+
 use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
-use crate::api::recording::RecordedEvent;
-use crate::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
-use crate::cluster::check::convergence;
-use crate::cluster::{Cluster, OperationId, Probe};
-use crate::command::numbers::counted;
-use crate::node::SWEEP_EVERY;
-use crate::tools::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};
-use crate::tools::campaign::transactions::{is_of_transactions, plan_request};
-use crate::tools::campaign::updates::is_hot;
-use crate::types::{Level, Time};
+use crate::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};
+use crate::campaign::transactions::{is_of_transactions, plan_request};
+use crate::campaign::updates::is_hot;
 
 impl SeedRun<'_> {
     /// Ends all faults, and checks that the cluster recovers.
@@ -26,7 +26,7 @@ impl SeedRun<'_> {
         self.operate(NemesisOp::Heal(HealScope::All));
 
         // A trap may wait for a sync that began on a slow disk, which takes seconds.
-        self.wait_until(TIMEOUT, |run| !run.cluster.world().is_trap_pending())?;
+        self.wait_until(TIMEOUT, |run| !run.cluster.world_view().is_trap_pending())?;
         self.wait_until(TIMEOUT, |run| run.jobs.is_empty())?;
         if let Some((op, _)) = self.jobs.first() {
             return violation("MOVE-5", format!("'{op}'"), "no answer", "a result or an error");
@@ -35,7 +35,7 @@ impl SeedRun<'_> {
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
         // Nodes may stay out only if all others have started and are a quorum.
-        if !damaged.is_empty() || !convergence::has_quorum_without(self.cluster.world(), &absent) {
+        if !damaged.is_empty() || !self.cluster.world_view().has_quorum_without(&absent) {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
@@ -67,7 +67,7 @@ impl SeedRun<'_> {
         }
         self.await_background_work(&[])?;
         self.check_history()?;
-        if self.cluster.world().ring_members().is_empty() {
+        if self.cluster.world_view().ring_members().is_empty() {
             // The removal of the last node was still running when the faults ended.
             return self.check();
         }
@@ -77,10 +77,10 @@ impl SeedRun<'_> {
         if let Err(error) = self.cluster.add_node("last", 1.0) {
             return violation("MOVE-4", "a join after healing", an_error(error), "success");
         }
-        if !self.cluster.world().ring_members().iter().any(|member| &*member.label == "last") {
+        if !self.cluster.world_view().ring_members().contains(&"last") {
             return violation("MOVE-4", "a join that has succeeded", "a ring without that node", "it a member");
         }
-        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && convergence::is_agreed(run.cluster.world()))?;
+        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.world_view().is_agreed())?;
         self.check()?;
 
         // One level for each number of replicas that a level can ask for.
@@ -118,7 +118,7 @@ impl SeedRun<'_> {
         self.say("wait until no node has an intent or a record".to_owned());
         // A sweep acts on what the one before has seen, and the first of them may fail.
         self.await_end_of(TIMEOUT.plus(Time(3 * SWEEP_EVERY.0)), |cluster| {
-            convergence::unfinished_transaction(cluster.world())
+            cluster.world_view().unfinished_transaction()
         })?;
         for kind in [TransactionOp::ReadAll, TransactionOp::Audit] {
             let request = plan_request(kind, 0);
@@ -210,7 +210,8 @@ impl SeedRun<'_> {
 
     /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
-        if self.outcome.faults.contains_key(DiskCorruption::Backup.name()) || self.cluster.world().has_unnoticed_loss()
+        if self.outcome.faults.contains_key(DiskCorruption::Backup.name())
+            || self.cluster.world_view().has_unnoticed_loss()
         {
             // A node that runs on a backup, or took damage for a torn tail, loses its vote only when another node has
             // noticed that.
@@ -241,7 +242,7 @@ impl SeedRun<'_> {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
         // An earlier change has a leader, but without these nodes some of its keys have no quorum.
         if matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
-            && !convergence::has_quorum_without(self.cluster.world(), dead)
+            && !self.cluster.world_view().has_quorum_without(dead)
         {
             self.outcome.is_stranded = true;
             return Ok(());
@@ -296,7 +297,7 @@ impl SeedRun<'_> {
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
     fn use_keys(&mut self, keys: &KeySet, levels: impl IntoIterator<Item = Level>, can_read: bool) -> RunResult {
         // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
-        let ahead = self.cluster.world().newest_version().time.since(self.cluster.now());
+        let ahead = self.cluster.world_view().newest_version().time.since(self.cluster.now());
         self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
 
         let copies = self.copies();
@@ -329,7 +330,7 @@ impl SeedRun<'_> {
         let (mut listed, mut after) = (Vec::new(), None);
         // One page more than there are keys shows a listing that never ends.
         for _ in 0..=keys.len() {
-            let (page, has_more) = self.cluster.world().list(after.as_ref(), LISTING_PAGE);
+            let (page, has_more) = self.cluster.world_view().list(after.as_ref(), LISTING_PAGE);
             listed.extend(page.iter().filter(|it| it.visible).map(|it| it.key.bytes().escape_ascii().to_string()));
             after = page.last().map(|it| it.key.clone());
             if !has_more {

@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::cluster::{ClusterConfig, Probe};
+use kvsim::internals::command::capacity_flags::CapacityFlags;
+use kvsim::internals::command::numbers::{counted, grouped, timespan};
+use kvsim::internals::command::render::{self, TextWriter};
+use kvsim::internals::command::wrap::fold;
+use kvsim::internals::types::Time;
 use serde_json::{Value, json};
 
 use super::plan::{Mechanism, PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
 use super::story::Story;
 use super::{CampaignConfig, CampaignStatus, runner::Campaign};
-use crate::cluster::{ClusterConfig, Probe};
-use crate::command::capacity_flags::CapacityFlags;
-use crate::command::numbers::{counted, grouped, timespan};
-use crate::command::render::{self, TextWriter};
-use crate::command::wrap::fold;
-use crate::types::Time;
 
 /// Writes the summary as text.
 pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Campaign) {

@@ -1,9 +1,10 @@
 //! Admin commands that overlap, as those of several clients of `kvsim serve` do. Each must get its own result (MOVE-5).
 
+use kvsim::api::{AdminResult, Error};
+use kvsim::internals::rig::{Rig, violation};
+
 use super::SeedRun;
-use crate::api::{AdminResult, Error};
-use crate::cluster::check::rules::violation;
-use crate::tools::campaign::plan::NemesisOp;
+use crate::campaign::plan::NemesisOp;
 
 impl SeedRun<'_> {
     /// Starts all commands before any of them reaches the leader. Returns the last error if none has started.

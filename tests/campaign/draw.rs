@@ -2,14 +2,15 @@
 
 use std::collections::VecDeque;
 
+use kvsim::api::latency::Latency;
+use kvsim::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage};
+use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::rng::{Rng, RngStreams};
+use kvsim::internals::types::{Level, Limits, Time};
+
 use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};
-use crate::api::latency::Latency;
-use crate::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage};
-use crate::cluster::{ClusterConfig, Trap, TrapEffect};
-use crate::storage::log::SyncPolicy;
-use crate::types::rng::{Rng, RngStreams};
-use crate::types::{Level, Limits, Time};
 
 impl SeedPlan {
     /// Like [`SeedPlan::draw`], without the [variations](super::variations).
