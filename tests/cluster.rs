@@ -5,7 +5,6 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod basics;
-mod campaigns;
 mod capacity;
 mod clients;
 mod clocks;

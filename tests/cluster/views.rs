@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::api::{MembersReport, NodeStatus};
+use kvsim::api::{HealScope, MembersReport, NodeStatus};
 use kvsim::cluster::Cluster;
 use kvsim::internals::EVENT_KINDS;
 use kvsim::internals::protocol::election::ELECTION_BOUND;
 use kvsim::internals::protocol::membership::MembershipOptions;
 use kvsim::internals::types::Time;
 
+use super::workload::assert_sound;
 use super::{cluster_of, small};
 
 /// Five nodes with a leader.
@@ -213,4 +214,38 @@ fn minority_side_reports_no_leader() {
     cluster.kill(&leader).unwrap();
     cluster.members().iter().for_each(|node| drop(cluster.kill(node)));
     assert_ne!(cluster.leader().term, 0, "there were leaders");
+}
+
+/// MEM-4: a node restarts after the removal, so it has no record of the removed node. It then gets gossip from a node
+/// that missed the removal.
+#[test]
+fn stale_gossip_does_not_revive_removed_node() {
+    let mut cluster = cluster_of(5, small(1));
+    let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
+    cluster.start_remove_node("node5", false).unwrap();
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != "retiring") {
+        assert!(cluster.step());
+    }
+    cluster.partition(&[names(&["node3"]), names(&["node1", "node2", "node4", "node5"])], false).unwrap();
+    cluster.advance(Time(5_000_000));
+    assert!(!cluster.members().contains(&"node5".to_owned()));
+    cluster.kill("node2").unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.heal(HealScope::All);
+    cluster.advance(Time(12_000_000));
+    assert_sound(&mut cluster);
+}
+
+/// MEM-5: every third gossip message has a flipped bit. The views still converge.
+#[test]
+fn corrupt_gossip_is_dropped() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.corrupt_gossip(33.0);
+    cluster.advance(Time(10_000_000));
+    assert_sound(&mut cluster);
+    let judged = cluster.check().checked.into_iter().find(|(name, _)| *name == "watched MEM-5");
+    assert!(judged.is_some_and(|(_, over)| over > 50), "{judged:?}");
+    cluster.corrupt_gossip(0.0);
+    cluster.advance(Time(12_000_000));
+    assert_sound(&mut cluster);
 }
