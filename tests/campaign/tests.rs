@@ -104,6 +104,54 @@ fn earlier_request_does_not_change_later_delays() {
     assert_eq!((adds_up(true), adds_up(false)), (true, false));
 }
 
+/// Plays a few short seeds, which is quick even without optimisation.
+#[track_caller]
+fn assert_few_seeds_are_clean(profile: Profile) {
+    let (ending, summary, story) = summary(&settings((1, 4), profile, 100, 1));
+    assert_eq!(ending, CampaignStatus::Clean, "{story}");
+    assert!(summary["faults"].as_u64() > Some(0) && summary["answers"]["ok"].as_u64() > Some(0), "{summary}");
+}
+
+#[test]
+fn few_seeds_of_default_are_clean() {
+    assert_few_seeds_are_clean(Profile::Default);
+}
+
+#[test]
+fn few_seeds_of_network_are_clean() {
+    assert_few_seeds_are_clean(Profile::Network);
+}
+
+#[test]
+fn few_seeds_of_disk_are_clean() {
+    assert_few_seeds_are_clean(Profile::Disk);
+}
+
+#[test]
+fn few_seeds_of_membership_are_clean() {
+    assert_few_seeds_are_clean(Profile::Membership);
+}
+
+#[test]
+fn few_seeds_of_skew_are_clean() {
+    assert_few_seeds_are_clean(Profile::Skew);
+}
+
+#[test]
+fn few_seeds_of_beyond_budget_are_clean() {
+    assert_few_seeds_are_clean(Profile::BeyondBudget);
+}
+
+#[test]
+fn few_seeds_of_updates_are_clean() {
+    assert_few_seeds_are_clean(Profile::Updates);
+}
+
+#[test]
+fn few_seeds_of_transactions_are_clean() {
+    assert_few_seeds_are_clean(Profile::Transactions);
+}
+
 /// The service of 24 seeds of each of [`PROFILES`]: successes, their mean latency in microseconds, messages, terms, and
 /// virtual seconds. A node can get worse in all of these and violate no invariant. Find out why one has changed before you
 /// change it here.
