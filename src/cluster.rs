@@ -129,7 +129,8 @@ pub struct ClusterConfig {
     pub limits: Limits,
     /// True if nodes [take rare branches](crate::node::Node::set_rare_branches) on purpose.
     pub rare_branches: bool,
-    /// True if coordinators [ask all replicas, once](crate::node::Node::set_asks_all_once).
+    /// True if coordinators [ask all replicas, once](crate::node::Node::set_asks_all_once). Tests use this to
+    /// compare the cluster with the model of `compare`.
     pub asks_all_once: bool,
     /// True if the fate of a message, and the duration of a commit, depend only on the seed, the time and the thing itself.
     /// Leaving out one request then changes little else, so that a race survives shrinking.

@@ -2,7 +2,6 @@
 
 use super::Cluster;
 use super::check::ack_history::loss_reports;
-use super::world::delays::Delays;
 use super::world::observation::Crash;
 use super::world::trap::Trap;
 use crate::api::latency::Latency;
@@ -179,8 +178,9 @@ impl Cluster {
 
     /// Gives the messages of reads and writes their own delays, which replace those of the network and the disks.
     ///
-    /// `data_centres` assigns each node to a data centre. Returns E133 for an unknown node.
-    pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
-        self.world.set_delays(delays, data_centres)
+    /// `data_centres` assigns each node to a data centre.
+    #[cfg(test)]
+    pub(crate) fn set_delays(&mut self, delays: super::delays::Delays, data_centres: &[(&str, usize)]) {
+        self.world.set_delays(delays, data_centres);
     }
 }

@@ -16,6 +16,8 @@ pub(super) mod lifecycle;
 pub(super) mod network;
 pub(super) mod observation;
 pub(super) mod queue;
+#[cfg(test)]
+mod request_delays;
 pub(super) mod transport;
 pub(super) mod trap;
 
@@ -30,7 +32,6 @@ use self::faults::Faults;
 use self::host::{Host, HostProcess, NodeMap};
 use self::network::Network;
 use self::queue::EventQueue;
-use self::transport::RequestDelays;
 use super::ClusterConfig;
 use crate::api::error::outcome::FLUSH_FAILED;
 use crate::api::latency::Latency;
@@ -83,7 +84,8 @@ pub(crate) struct World {
     disk_rng: Rng,
     /// Draws the damage that power losses and bit rot do.
     crash_rng: Rng,
-    delays: Option<Box<RequestDelays>>,
+    #[cfg(test)]
+    delays: Option<request_delays::RequestDelays>,
     /// The time of the newest clock record in the logs.
     pub(crate) clock_logged: Time,
     /// The newest time and term in the logs, if the cluster was opened from them. They tell its sessions apart.
@@ -116,6 +118,7 @@ impl World {
             service_rng: streams.stream("service"),
             disk_rng: streams.stream("disk"),
             crash_rng: streams.stream("crash"),
+            #[cfg(test)]
             delays: None,
             clock_logged: Time(0),
             reopened_after: None,

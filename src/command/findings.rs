@@ -17,8 +17,6 @@ pub struct Findings {
     pub plots: Vec<Plot>,
     /// Sentences on how to read the figures, and where they come from.
     pub remarks: Vec<String>,
-    /// True if a check failed: the program exits with 1.
-    pub has_failed: bool,
 }
 
 /// A table whose rows all have the same columns.

@@ -201,7 +201,6 @@ impl Response {
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
-            Response::Findings(findings) => !findings.has_failed,
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Live(answer) => answer.ok(),
             _ => true,

@@ -73,6 +73,6 @@ fn report(
     // A reader that goes away, such as `head`, is not an error.
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
-        _ => Ok(SessionStatus::of(response.ok())),
+        _ => Ok(SessionStatus::Done),
     }
 }

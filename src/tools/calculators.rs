@@ -6,8 +6,8 @@
 //!
 //! `kvsim guide answers` explains the models.
 //!
-//! Tests: `tests.rs` of each command; `tests/cli/calculators.rs` runs the examples of their help; `validate` compares their
-//! figures with published ones.
+//! Tests: `tests.rs` of each command; `tests/cli/calculators.rs` runs the examples of their help; `calculators/tests` compares
+//! their figures with the simulated cluster and with published ones.
 
 mod balance;
 mod compare;
@@ -15,13 +15,13 @@ mod distribution;
 mod durability;
 mod layout;
 mod limits;
-mod measure;
 mod plan;
 mod pool;
 mod staleness;
 #[cfg(test)]
 mod testing;
-mod validate;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -88,7 +88,6 @@ pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBoo
         "balance" => balance::answer(&context),
         "plan" => plan::answer(&context),
         "durability" => durability::answer(&context),
-        "validate" => validate::answer(&context),
         name => unreachable!("the grammar makes no query of {name}"),
     }
 }

@@ -1,4 +1,4 @@
-//! The analysis commands (`compare`, `balance`, `plan`, `durability`, `validate`), as subcommands and at the prompt.
+//! The analysis commands (`compare`, `balance`, `plan`, `durability`), as subcommands and at the prompt.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -19,7 +19,7 @@ fn program(line: &str, folder: &Path) -> Output {
 #[test]
 fn help_examples_run_and_plot() {
     let folder = tempfile::tempdir().expect("a directory");
-    for name in ["compare", "balance", "plan", "durability", "validate"] {
+    for name in ["compare", "balance", "plan", "durability"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
         let (_, example) = help.split_once("Example: kvsim ").expect("an example");
         let output = program(&format!("{} --save {name}.svg", example.lines().next().expect("a line")), folder.path());
@@ -57,7 +57,7 @@ fn compare_uses_session_settings() {
 #[test]
 fn wrong_arguments_exit_with_2() {
     for line in
-        ["compare --trials x", "compare --nodes 3", "--bail balance", "validate --format csv", "-c count compare"]
+        ["compare --trials x", "compare --nodes 3", "--bail balance", "balance --format csv", "-c count compare"]
     {
         let output = program(line, Path::new("."));
         assert_eq!((output.status.code(), output.stdout.len()), (Some(2), 0), "{line}");
@@ -89,7 +89,5 @@ fn plan_handles_several_and_dead_nodes() {
 fn save_into_data_directory_is_rejected() {
     let folder = tempfile::tempdir().expect("a directory");
     assert!(program("--data-dir data -c count", folder.path()).status.success());
-    assert!(
-        text(&program("validate jump --save data/a.svg", folder.path()).stderr).contains("inside the data directory")
-    );
+    assert!(text(&program("balance --save data/a.svg", folder.path()).stderr).contains("inside the data directory"));
 }

@@ -1,57 +1,18 @@
 //! Carries out the outputs of nodes: sends messages through the network, and schedules commits and timers.
 
-use std::collections::BTreeMap;
-
-use super::delays::Delays;
 use super::event::SimEvent;
 use super::host::{Host, HostProcess};
 use super::network::{MessageFate, Traffic, times};
 use super::observation::{LossCause, Observation, Sink};
 use super::{BOOTED_BEFORE, World};
-use crate::api::Error;
 use crate::api::latency::Latency;
 use crate::node::{Durability, Node, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
-use crate::protocol::message::{Reply, Request};
 use crate::storage::log::SyncPolicy;
-use crate::types::rng::Rng;
 use crate::types::{NodeId, Time};
 
-/// The delays that [`World::set_delays`] has set.
-#[derive(Debug)]
-pub(crate) struct RequestDelays {
-    delays: Delays,
-    data_centres: BTreeMap<NodeId, usize>,
-    rng: Rng,
-}
-
-impl RequestDelays {
-    /// Draws the delay of a message, if it is part of a read or a write.
-    fn of(&mut self, envelope: &Envelope) -> Option<Time> {
-        let latency = match &envelope.body {
-            Body::Request(Request::Put { .. }) => &self.delays.write,
-            Body::Answer(Ok(Reply::Stored { .. })) => &self.delays.ack,
-            Body::Request(Request::Get { .. } | Request::Version { .. }) => &self.delays.read,
-            Body::Answer(Ok(Reply::Value { .. } | Reply::Version { .. })) => &self.delays.response,
-            _ => return None,
-        };
-
-        let is_remote = self.data_centres.get(&envelope.from) != self.data_centres.get(&envelope.to);
-        let extra = if is_remote { self.delays.remote } else { Time(0) };
-        Some(latency.sample(&mut self.rng).plus(extra))
-    }
-}
-
 impl World {
-    /// Implements [`Cluster::set_delays`](crate::cluster::Cluster::set_delays).
-    pub(crate) fn set_delays(&mut self, delays: Delays, data_centres: &[(&str, usize)]) -> Result<(), Error> {
-        let data_centres = data_centres.iter().map(|(label, number)| Ok((self.find(label)?, *number)));
-        let data_centres = data_centres.collect::<Result<_, Error>>()?;
-        self.delays = Some(Box::new(RequestDelays { delays, data_centres, rng: self.streams.stream("delays") }));
-        Ok(())
-    }
-
     /// Calls `act` on a node, and leaves its outputs queued. Returns `None` if the node is down.
     pub(crate) fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
         let now = self.time_at(id);
@@ -83,8 +44,10 @@ impl World {
         if self.config.draws_per_message {
             self.disk_rng = self.streams.for_event("commit", &[self.now.0, id.0.into()]);
         }
+        let delay = times(latency.sample(&mut self.disk_rng), slowness);
         // The delays of `set_delays` replace those of the disks.
-        let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
+        #[cfg(test)]
+        let delay = if self.delays.is_some() { Time(0) } else { delay };
         let ends = self.now.plus(delay);
 
         if slowness > 1.0
@@ -182,6 +145,7 @@ impl World {
             self.queue.schedule(leaves.plus(delay), duplicate);
         }
 
+        #[cfg(test)]
         let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
         let Some(delay) = self.spring_trap(&envelope, leaves.since(self.now).plus(delay), number, sink) else {
             return self.lose_message(&envelope, number, LossCause::Dropped, sink);

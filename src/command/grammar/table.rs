@@ -320,7 +320,6 @@ pub static SPECS: &[Spec] = &[
             setting("--stale", "P%", "limit: at most this share of reads is stale; 0% means never"),
             setting("--survive", "K", "limit: with K dead nodes, reads and writes work and no acknowledged write is lost"),
             TRIALS,
-            switch("--measure", "checks the model against the simulated cluster; implies --reads all"),
             SEED,
             THREADS,
             SAVE,
@@ -364,10 +363,6 @@ pub static SPECS: &[Spec] = &[
         .summary("Estimates the chance of data loss. It covers nodes that die at once, and a \
                   year of failures and repairs.")
         .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
-    command(Choose, "validate", "check the calculators against published figures", &[optional("SOURCE", ArgKind::Text)])
-        .flags(&[SEED, THREADS, SAVE])
-        .summary("Recomputes published figures and compares them. SOURCE selects one paper: pbs, jump or copysets.")
-        .example("validate copysets"),
     command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")

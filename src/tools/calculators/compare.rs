@@ -3,7 +3,7 @@
 use super::layout::default_copies;
 use super::limits::ChoiceLimits;
 use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel, milliseconds_bar, percentiles};
-use super::{QueryContext, bar_plot, line_plot, measure, table};
+use super::{QueryContext, bar_plot, line_plot, table};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::numbers::{chance, counted, significant};
@@ -62,10 +62,6 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         "may die: how many replicas may die while reads work / writes work / no acknowledged write is lost.".to_owned(),
         model.remark(),
     ]);
-
-    if query.has("--measure") {
-        measure::add(context, &model, &rows, within, &mut findings)?;
-    }
     Ok(findings)
 }
 

@@ -73,7 +73,6 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         // A plot has at most eight curves.
         plots: risks.chunks(8).map(|risks| plot(risks, model.dead)).collect(),
         remarks: model.remarks(&risks),
-        has_failed: false,
     })
 }
 

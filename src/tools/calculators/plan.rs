@@ -74,7 +74,6 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         ],
         plots: vec![bar_plot("mean bytes of the busiest pair", samples.iter().map(bar).collect(), None)],
         remarks,
-        has_failed: false,
     })
 }
 

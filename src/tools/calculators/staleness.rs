@@ -78,14 +78,7 @@ impl ReadStrategy {
             "needed" => Some(ReadStrategy::Needed),
             _ => units::duration(text.strip_prefix("hedge:")?).map(ReadStrategy::Hedge),
         })?;
-        if !query.has("--measure") {
-            return Ok(given.unwrap_or(ReadStrategy::KVSIM));
-        }
-        match given {
-            // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
-            None | Some(ReadStrategy::All) => Ok(ReadStrategy::All),
-            Some(_) => Err(query.error("--measure checks only --reads all", "remove --measure or --reads")),
-        }
+        Ok(given.unwrap_or(ReadStrategy::KVSIM))
     }
 
     /// Returns the strategy as `--reads` takes it.

@@ -2,14 +2,11 @@
 
 use serde_json::Value;
 
-use super::StalenessModel;
 use crate::api::{ClientsOptions, Load};
-use crate::cluster::delays::Delays;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
-use crate::tools::calculators::measure::{Experiment, allowed_ranges, outside};
-use crate::tools::calculators::testing::{ask, ask_about, ask_json, numbers, with_context};
-use crate::types::{Level, Levels, Time};
+use crate::tools::calculators::testing::{ask, ask_about, ask_json, numbers};
+use crate::types::{Level, Time};
 
 fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {
     let mut rows = answer["rows"].as_array().unwrap().iter();
@@ -139,31 +136,10 @@ fn headline_admits_no_fault_tolerance() {
 
 #[test]
 fn results_depend_on_seed_not_threads() {
-    let rows = |flags| ask_json(&format!("compare --replicas 2 --trials 50k --measure {flags}"));
+    let rows = |flags| ask_json(&format!("compare --replicas 2 --trials 50k {flags}"));
     let (one, other) = (rows("--threads 1"), rows("--seed 2"));
     assert_eq!(one, rows("--threads 3"));
-    assert!(one["rows"] != other["rows"] && one["measured"] != other["measured"]);
-}
-
-#[test]
-fn cluster_matches_model_for_every_preset() {
-    for preset in Delays::PRESETS {
-        let findings = ask(&format!("compare --preset {preset} --trials 50k --measure")).unwrap();
-        assert!(!findings.has_failed, "{preset}: {}", findings.headline);
-    }
-}
-
-/// The model sends each request once to all replicas. The comparison must notice a cluster that does not.
-#[test]
-fn default_reads_and_retries_differ_from_model() {
-    with_context("compare --reads all --preset ymmr --trials 50k", |context| {
-        let model = StalenessModel::read(context).unwrap();
-        let ranges = allowed_ranges(&model.predict(3, &context.pool).unwrap().of(1, 3), 0.0, 2_000);
-        let levels = Levels { read: Level::One, write: Level::All };
-        let experiment = Experiment { model: &model, n: 3, levels, asks_all_once: false, later: 0.0, trials: 2_000 };
-        let differing = outside(&experiment.run(&context.pool).unwrap(), &ranges);
-        assert!(differing.contains(&"read_p50_ms") && differing.contains(&"write_p99_ms"), "{differing:?}");
-    });
+    assert_ne!(one["rows"], other["rows"]);
 }
 
 #[test]
@@ -176,10 +152,7 @@ fn invalid_flags_are_rejected() {
         ("--latency file:/no/such", "KV-E402"),
         ("--replicas 1,003", "separated by commas"),
         ("--reads hedge", "not all, needed or hedge:D"),
-        ("--reads needed --measure", "only --reads all"),
         ("--replicas 0", "from 1 to 10"),
-        ("--replicas 8 --measure", "at most 7 replicas"),
-        ("--latency 6s --measure", "up to 10 s"),
     ] {
         let error = ask(&format!("compare --trials 1k {flags}")).unwrap_err().to_string();
         assert!(error.contains(problem), "{error}");
