@@ -22,7 +22,7 @@ pub fn alternative(command: &str) -> Option<&'static str> {
         "clients" => "run kvsim --engine kvsim, which starts its own nodes",
         "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
         "benchmark" => "run kvsim benchmark in your shell",
-        "compare" | "balance" | "durability" => INSTEAD_OF_QUERY,
+        "compare" | "balance" => INSTEAD_OF_QUERY,
         _ => return None,
     })
 }

@@ -79,13 +79,12 @@ pub enum Plot {
     /// not a number leaves a gap.
     ///
     /// `title` describes the vertical axis and `x_label` the horizontal one. `scales` has the horizontal scale first.
-    /// `marks` are labelled places on the horizontal axis, and `bands` labelled spans of it.
+    /// `bands` are labelled spans of the horizontal axis.
     Lines {
         title: String,
         x_label: String,
         scales: (Scale, Scale),
         curves: Vec<(String, Vec<(f64, f64)>)>,
-        marks: Vec<(f64, String)>,
         bands: Vec<(f64, f64, String)>,
     },
     /// Horizontal bars that start at zero, each with its label, its length and the text beside it.
@@ -109,8 +108,6 @@ pub enum Scale {
     Linear,
     /// Powers of ten at equal distances.
     Log,
-    /// Linear, and 1 is shown as 100 %.
-    Percent,
     /// Logarithmic, and 1 is shown as 100 %.
     LogPercent,
 }

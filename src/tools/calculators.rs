@@ -1,4 +1,4 @@
-//! Answers for choosing a store: which quorums, how many virtual nodes, how much moves, how much is lost.
+//! Answers for choosing a store: which quorums, how many virtual nodes, and how long a ring change takes.
 //!
 //! Each command is a module with one function, from a `QueryContext` to [`Findings`]. Its flags are in the grammar.
 //! The same seed gives the same figures on every machine and with any number of threads: work is cut into numbered
@@ -12,7 +12,6 @@
 mod balance;
 mod compare;
 mod distribution;
-mod durability;
 mod layout;
 mod limits;
 mod plan;
@@ -87,7 +86,6 @@ pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBoo
         "compare" => compare::answer(&context),
         "balance" => balance::answer(&context),
         "plan" => plan::answer(&context),
-        "durability" => durability::answer(&context),
         name => unreachable!("the grammar makes no query of {name}"),
     }
 }
@@ -97,8 +95,8 @@ fn table(field: &'static str, title: &str, key_columns: usize, rows: Vec<Vec<Fig
 }
 
 /// Returns a plot of named curves. `labels` are those of the vertical and the horizontal axis.
-fn line_plot(labels: [&str; 2], scales: (Scale, Scale), curves: Vec<Curve>, marks: Vec<(f64, String)>) -> Plot {
-    Plot::Lines { title: labels[0].to_owned(), x_label: labels[1].to_owned(), scales, curves, marks, bands: Vec::new() }
+fn line_plot(labels: [&str; 2], scales: (Scale, Scale), curves: Vec<Curve>) -> Plot {
+    Plot::Lines { title: labels[0].to_owned(), x_label: labels[1].to_owned(), scales, curves, bands: Vec::new() }
 }
 
 /// Returns a plot of bars, each with its label, its length and the text beside it.

@@ -1,4 +1,4 @@
-//! The analysis commands (`compare`, `balance`, `plan`, `durability`), as subcommands and at the prompt.
+//! The analysis commands (`compare`, `balance`, `plan`), as subcommands and at the prompt.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -19,7 +19,7 @@ fn program(line: &str, folder: &Path) -> Output {
 #[test]
 fn help_examples_run_and_plot() {
     let folder = tempfile::tempdir().expect("a directory");
-    for name in ["compare", "balance", "plan", "durability"] {
+    for name in ["compare", "balance", "plan"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
         let (_, example) = help.split_once("Example: kvsim ").expect("an example");
         let output = program(&format!("{} --save {name}.svg", example.lines().next().expect("a line")), folder.path());

@@ -344,25 +344,6 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows how evenly keys spread over the nodes. Counts every copy of a key. With --replicas 1 it \
                   compares the ring with jump hash, rendezvous hashing and Maglev: load, keys moved, memory.")
         .example("balance --nodes 10 --vnodes 1,16,256"),
-    command(Choose, "durability", "estimate the chance of losing a key", &[])
-        .flags(&[
-            setting("--nodes", "N", "nodes in the cluster (100, or the session's)"),
-            setting("--dead", "K", "nodes that die at once: 50 or 1% (1%, but at least --replicas)"),
-            setting("--vnodes", "LIST", "virtual nodes to compare (1,16,128, and the session's)"),
-            setting("--replicas", "LIST", "replicas of each key, such as 2,3 (3, or the session's)"),
-            setting("--copysets", "LIST", "adds copysets in which a node shares keys with this many others"),
-            setting("--failures", "P%", "the annual failure rate of a node (5%)"),
-            setting("--repair", "D", "the time from a failure until copying starts (1h)"),
-            setting("--data", "SIZE", "all keys and values, each counted once (1TB per node)"),
-            BANDWIDTH,
-            setting("--trials", "N", "trials for sampled figures (10k)"),
-            SEED,
-            THREADS,
-            SAVE,
-        ])
-        .summary("Estimates the chance of data loss. It covers nodes that die at once, and a \
-                  year of failures and repairs.")
-        .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
     command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")

@@ -12,8 +12,6 @@ pub struct PlotLayout {
     pub y_ticks: Vec<(f64, String)>,
     /// For each curve its entry in the legend, and its parts between the gaps.
     pub curves: Vec<(String, Vec<Stroke>)>,
-    /// The marks, from the left.
-    pub marks: Vec<(f64, String)>,
     /// The bands, each from its left place to its right.
     pub bands: Vec<(f64, f64, String)>,
 }
@@ -26,19 +24,14 @@ impl PlotLayout {
     pub fn new(
         (x_scale, y_scale): (Scale, Scale),
         curves: &[(String, Vec<(f64, f64)>)],
-        marks: &[(f64, String)],
         bands: &[(f64, f64, String)],
         x_steps: usize,
     ) -> PlotLayout {
         let is_shown = |(x, y): &&(f64, f64)| can_show(x_scale, *x) && can_show(y_scale, *y);
-        let mut marks: Vec<_> = marks.iter().filter(|(x, _)| can_show(x_scale, *x)).collect();
-        marks.sort_by(|a, b| a.0.total_cmp(&b.0));
-
         let points = curves.iter().flat_map(|(_, points)| points).filter(is_shown);
         let (mut xs, mut ys): (Vec<f64>, Vec<f64>) = points.copied().unzip();
         let gaps = curves.iter().flat_map(|(_, points)| points).filter(|(x, y)| can_show(x_scale, *x) && y.is_nan());
         xs.extend(gaps.map(|(x, _)| *x));
-        xs.extend(marks.iter().map(|(x, _)| *x));
         xs.extend(bands.iter().flat_map(|(from, to, _)| [*from, *to]));
         if can_show(y_scale, 0.0) {
             ys.push(0.0);
@@ -60,7 +53,6 @@ impl PlotLayout {
             x_ticks: x.labels(),
             y_ticks: y.labels(),
             curves: curves.collect(),
-            marks: marks.iter().map(|(at, label)| (x.place(*at), label.clone())).collect(),
             bands: bands.iter().map(|(from, to, label)| (x.place(*from), x.place(*to), label.clone())).collect(),
         }
     }
@@ -87,7 +79,7 @@ impl Axis {
             log_ticks(extent(values), max_steps)
         } else {
             // Whole numbers get no ticks between them.
-            let is_count = scale == Scale::Linear && values.iter().all(|value| value.fract() == 0.0);
+            let is_count = values.iter().all(|value| value.fract() == 0.0);
             linear_ticks(extent(values), max_steps, if is_count { 1.0 } else { 0.0 })
         };
         Axis { scale, ends: extent(&ticks), ticks }
@@ -115,7 +107,7 @@ impl Axis {
         // Tiny chances are easier to read as powers of ten. One axis has one unit.
         let is_tiny = self.ticks.iter().any(|tick| *tick != 0.0 && tick.abs() < 0.9e-6);
         let label = |tick: f64| match self.scale {
-            Scale::Percent | Scale::LogPercent if !is_tiny => shortest(tick * 100.0) + " %",
+            Scale::LogPercent if !is_tiny => shortest(tick * 100.0) + " %",
             _ => shortest(tick),
         };
         self.ticks.iter().map(|tick| (self.place(*tick), label(*tick))).collect()

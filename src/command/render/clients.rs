@@ -162,7 +162,6 @@ fn plots(report: &ClientsReport) -> Vec<Plot> {
         x_label: "seconds since the clients started".to_owned(),
         scales: (Scale::Linear, scale),
         curves,
-        marks: Vec::new(),
         bands: bands.clone().collect(),
     };
 

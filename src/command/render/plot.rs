@@ -11,8 +11,8 @@ pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
     out.line(plot.title());
     match plot {
-        Plot::Lines { x_label, scales, curves, marks, bands, .. } => {
-            let layout = PlotLayout::new(*scales, curves, marks, bands, width / 10);
+        Plot::Lines { x_label, scales, curves, bands, .. } => {
+            let layout = PlotLayout::new(*scales, curves, bands, width / 10);
             draw_curves(out, &layout, x_label, width);
             draw_legend(out, &layout, width);
         }
@@ -33,17 +33,6 @@ fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: 
             row[span.clone()].fill((SHADE, DIM));
         }
         out.row(&band_label(margin + 2 + span.start(), span.count(), label, width));
-    }
-
-    // Each mark's label gets a row above the plot. The lines of the earlier marks run down through that row.
-    let mut above = vec![' '; width];
-    for (place, label) in &layout.marks {
-        let column = nearest(*place, columns);
-        for cell in canvas.cells.iter_mut().skip(column).step_by(columns) {
-            *cell = ('┊', DIM);
-        }
-        out.row(&flag(&above, margin + 2 + column, label));
-        above[margin + 2 + column] = '┊';
     }
 
     let mut paths = Vec::new();
@@ -121,7 +110,7 @@ fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option
     // The longest bar ends in the middle of the last column, where a line can be drawn.
     let eighths = |length| (place(length) * (8 * columns - 4) as f64).round() as usize;
     if let Some((length, label)) = limit {
-        out.row(&flag(&vec![' '; width], label_width + 1 + eighths(*length) / 8, label));
+        out.row(&flag(width, label_width + 1 + eighths(*length) / 8, label));
     }
     for ((label, text), (_, length, _)) in labels.iter().zip(&texts).zip(bars) {
         let cell = |column: usize| match limit {
@@ -153,16 +142,16 @@ fn band_label(start: usize, length: usize, label: &str, width: usize) -> String 
     }
 }
 
-/// Returns the row `behind` with the top of a vertical line at `column`, and its label on the side that has room.
-fn flag(behind: &[char], column: usize, label: &str) -> String {
+/// Returns a row of at most `width` columns with the top of a vertical line at `column`, and its label on the side that has room.
+fn flag(width: usize, column: usize, label: &str) -> String {
     let left = column.saturating_sub(1);
-    let right = behind.len().saturating_sub(column + 2);
+    let right = width.saturating_sub(column + 2);
     let label = clipped(label, left.max(right));
     let length = measure_text_width(&label);
     if length <= right {
-        format!("{}┌ {label}", String::from_iter(&behind[..column]))
+        format!("{}┌ {label}", " ".repeat(column))
     } else {
-        format!("{}{label} ┐", String::from_iter(&behind[..left - length]))
+        format!("{}{label} ┐", " ".repeat(left - length))
     }
 }
 

@@ -48,8 +48,8 @@ impl Sheet {
         self.paragraph("bold", plot.title(), 78, ROW);
         self.y += 6.0;
         match plot {
-            Plot::Lines { x_label, scales, curves, marks, bands, .. } => {
-                let layout = PlotLayout::new(*scales, curves, marks, bands, 8);
+            Plot::Lines { x_label, scales, curves, bands, .. } => {
+                let layout = PlotLayout::new(*scales, curves, bands, 8);
                 self.legend(&layout);
                 self.curves(&layout, x_label);
             }
@@ -79,8 +79,8 @@ impl Sheet {
     fn curves(&mut self, layout: &PlotLayout, x_label: &str) {
         let left = LEFT + width(layout.y_ticks.iter().map(|(_, label)| label)) + GAP;
         let right = RIGHT - GAP;
-        // The label of each band and each mark takes a row above the curves.
-        let bottom = self.y + ROW * (layout.bands.len() + layout.marks.len()) as f64 + 16.0 + CURVES_HEIGHT;
+        // The label of each band takes a row above the curves.
+        let bottom = self.y + ROW * layout.bands.len() as f64 + 16.0 + CURVES_HEIGHT;
         let x = |place: f64| left + place * (right - left);
         let y = |place: f64| bottom - place * CURVES_HEIGHT;
 
@@ -94,9 +94,6 @@ impl Sheet {
         for (place, label) in &layout.x_ticks {
             self.stroke(&[(x(*place), bottom), (x(*place), bottom + 5.0)], AXIS, 1.0, SOLID);
             self.body.text((x(*place), bottom + 18.0), "middle dim", label);
-        }
-        for (place, label) in &layout.marks {
-            self.flag(x(*place), bottom, label);
         }
 
         for ((_, parts), (color, dashes)) in layout.curves.iter().zip(PENS) {
@@ -163,8 +160,6 @@ impl Sheet {
         if x + width([&label]) < RIGHT {
             self.body.text((x + 6.0, y), "small", &label);
         } else {
-            // The lines of earlier marks must not cross the label.
-            self.stroke(&[(x - 3.0 - width([&label]), y), (x - 3.0, y)], "#fff", 16.0, SOLID);
             self.body.text((x - 6.0, y), "end small", &label);
         }
     }

@@ -207,7 +207,7 @@ fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Op
 /// `labels` are those of the vertical and the horizontal axis.
 fn plot(labels: [&str; 2], scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>) -> Plot {
     let [title, x_label] = labels.map(str::to_owned);
-    Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, marks: Vec::new(), bands: Vec::new() }
+    Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, bands: Vec::new() }
 }
 
 /// The offered loads, as shares of the most that the cluster serves.

@@ -113,10 +113,6 @@ fn case_remarks(cases: &[BalanceCase<'_>], largest: &NodeLayout, copies: u64) ->
     if largest.weights.iter().any(|weight| *weight != 1.0) {
         remarks.push("A node of weight 2 has twice the virtual nodes and twice the fair share.".to_owned());
     }
-    // With fewer spare nodes, or with one replica, every ring has the same replica sets.
-    if copies > 1 && copies + 1 < largest.len() as u64 {
-        remarks.push("Virtual nodes also affect the chance of data loss: see durability.".to_owned());
-    }
     remarks
 }
 
@@ -314,7 +310,7 @@ impl BalanceCase<'_> {
         if self.layout.len() > MAX_BARS {
             let curves = vec![(name, (1..).map(f64::from).zip(self.sorted_loads()).collect())];
             let labels = ["load of each node", "nodes, from the emptiest to the fullest"];
-            return line_plot(labels, (Scale::Linear, Scale::Linear), curves, Vec::new());
+            return line_plot(labels, (Scale::Linear, Scale::Linear), curves);
         }
 
         let nodes = self.layout.labels.iter().zip(&self.shares);
@@ -332,7 +328,7 @@ fn vnodes_plot(by_size: &[&[BalanceCase<'_>]], vnodes: &[u64]) -> Plot {
         (counted(cases[0].layout.len() as u64, "node"), points.collect())
     };
     let labels = ["load of the fullest node", "virtual nodes"];
-    line_plot(labels, (Scale::Log, Scale::Linear), by_size.iter().map(curve).collect(), Vec::new())
+    line_plot(labels, (Scale::Log, Scale::Linear), by_size.iter().map(curve).collect())
 }
 
 const LOAD_REMARK: &str =

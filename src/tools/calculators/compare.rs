@@ -133,7 +133,7 @@ fn staleness_plot(rows: &[QuorumTimes<'_>], trials: u64) -> Option<Plot> {
         (row.quorums.to_string(), points.take_while(|(_, share)| *share >= least).collect())
     };
     let labels = ["chance of a stale read", "ms after the write was acknowledged"];
-    Some(line_plot(labels, (Scale::Linear, Scale::LogPercent), stale.iter().take(6).map(curve).collect(), Vec::new()))
+    Some(line_plot(labels, (Scale::Linear, Scale::LogPercent), stale.iter().take(6).map(curve).collect()))
 }
 
 fn latency_plot(prediction: &Prediction) -> Plot {

@@ -1,4 +1,4 @@
-//! The cluster that `balance`, `plan` and `durability` are about: the session's, or one that flags describe.
+//! The cluster that `balance` and `plan` are about: the session's, or one that flags describe.
 
 use std::sync::Arc;
 

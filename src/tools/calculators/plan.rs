@@ -101,24 +101,6 @@ fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, band
     if stranded > 0.0 { format!("{headline} {} has no live copy and cannot move.", size(stranded)) } else { headline }
 }
 
-/// Returns the mean seconds that `plan removenode` needs to restore the copies of a dead node: the last one.
-pub fn restore_seconds(
-    context: &QueryContext<'_>,
-    layout: &NodeLayout,
-    vnodes: u64,
-    copies: u64,
-    data: u64,
-    bandwidth: u64,
-) -> Result<f64, CommandError> {
-    let last = layout.len() - 1;
-    let changed = vec![NodeId(last as u32)];
-    let down = vec![layout.labels[last].to_string()];
-    let change = DescribedChange { layout: layout.clone(), changed, joins: false, copies, down };
-    let costs =
-        change.random_costs(context, vnodes, layout.rings_for_mean(vnodes), &DataVolume::Even(data), bandwidth)?;
-    Ok(CostSample { vnodes, costs, has_interval: false }.mean(|cost| cost.seconds))
-}
-
 /// A node that joins, or nodes that leave.
 struct DescribedChange {
     /// All nodes, with those that join or leave.
@@ -331,7 +313,7 @@ impl DataVolume {
 }
 
 /// Reads `--data`, in bytes.
-pub fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
+fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
     query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", |text| {
         let size = units::size(text).or_else(|| units::size(&format!("{text}B")));
         size.filter(|size| (1..=1_000_000 * TERABYTE).contains(size))
@@ -339,7 +321,7 @@ pub fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
 }
 
 /// Returns bytes per second.
-pub fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
+fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
     let rate = |text: &str| units::bandwidth(text).filter(|rate| *rate > 0);
     let given = query.value("--bandwidth", "a rate above 0 (100MB/s, 1Gbit/s)", rate)?;
     Ok(given.unwrap_or(100_000_000))
@@ -353,7 +335,7 @@ fn size_cell(field: &'static str, heading: &'static str, amount: f64) -> Figure 
     Figure::new(field, heading, amount.round() as u64, size(amount))
 }
 
-pub fn duration(seconds: f64) -> String {
+fn duration(seconds: f64) -> String {
     match seconds {
         ..1.0 => format!("{} ms", significant(seconds * 1_000.0)),
         1.0..60.0 => format!("{} s", significant(seconds)),
@@ -362,7 +344,7 @@ pub fn duration(seconds: f64) -> String {
     }
 }
 
-pub const TERABYTE: u64 = 1_000_000_000_000;
+const TERABYTE: u64 = 1_000_000_000_000;
 
 #[cfg(test)]
 mod tests;

@@ -27,13 +27,12 @@ fn table(field: &'static str) -> FigureTable {
     FigureTable { field, title: "Quorums".to_owned(), key_columns: 1, rows: rows.map(row).into() }
 }
 
-fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])], marks: &[(f64, &str)]) -> Plot {
+fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])]) -> Plot {
     Plot::Lines {
         title: "chance".to_owned(),
         x_label: "seconds".to_owned(),
         scales: (Scale::Linear, scale),
         curves: curves.iter().map(|(name, points)| (name.to_string(), points.to_vec())).collect(),
-        marks: marks.iter().map(|(x, label)| (*x, label.to_string())).collect(),
         bands: Vec::new(),
     }
 }
@@ -71,8 +70,8 @@ fn only_first_plot_is_drawn() {
     let curves = [("slow", &slow[..]), ("fast", &fast), ("as fast", &fast), ("strict", &[(0.0, 0.0)])];
     let step = [(0.0, 0.0), (1.0, 0.2), (1.0, 1.0), (3.0, 1.0)];
     let plots = [
-        (lines(Scale::LogPercent, &curves, &[]), 80),
-        (lines(Scale::Percent, &[("lost", &step)], &[(3.0, "heal"), (1.0, "kill node2")]), 40),
+        (lines(Scale::LogPercent, &curves), 80),
+        (lines(Scale::Linear, &[("lost", &step)]), 40),
         (bars("node", &[3.0, 2.0, 1.0, 0.0], 2.0), 40),
     ];
     let all = plots.map(|(plot, width)| shown(Vec::new(), vec![plot, bars("unseen", &[], 1.0)], terminal(width)));
@@ -85,9 +84,9 @@ fn degenerate_plots_fit_and_are_escaped() {
     for value in [0.0, 1.0, -1e-200, 1e200, f64::NAN, f64::INFINITY] {
         let mut plots = vec![bars(label, &[value; 3], value), bars("", &[1.0], value), bars("", &[], value)];
         for scale in [Scale::Linear, Scale::LogPercent] {
-            plots.push(lines(scale, &[], &[]));
-            plots.push(lines(scale, &[(label, &[(value, value)])], &[(value, label)]));
-            plots.push(lines(scale, &[(label, &[]), ("", &[(0.0, value), (2.0, value)])], &[(value, label)]));
+            plots.push(lines(scale, &[]));
+            plots.push(lines(scale, &[(label, &[(value, value)])]));
+            plots.push(lines(scale, &[(label, &[]), ("", &[(0.0, value), (2.0, value)])]));
         }
         for (plot, width) in plots.iter().flat_map(|plot| [(plot, 0), (plot, 40), (plot, 80)]) {
             let text = shown(Vec::new(), vec![plot.clone()], terminal(width));
@@ -98,7 +97,7 @@ fn degenerate_plots_fit_and_are_escaped() {
 
 #[test]
 fn color_does_not_change_text() {
-    let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])], &[]);
+    let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])]);
     let [plain, colored] =
         [false, true].map(|color| shown(vec![table("")], vec![plot.clone()], TextStyle { color, ..terminal(80) }));
     assert!(colored.contains("\x1b[33mb"), "{colored}");

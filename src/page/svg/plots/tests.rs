@@ -8,7 +8,6 @@ fn sample(label: &str, value: f64) -> Findings {
         x_label: text(),
         scales: (Scale::Linear, Scale::LogPercent),
         curves: vec![(text(), vec![(0.0, 1.0), (1.0, value), (2.0, 1e-4)]), (text(), Vec::new())],
-        marks: vec![(value, text())],
         bands: Vec::new(),
     };
     let bars = vec![(text(), value, text()), (text(), 2.0 * value, text())];
@@ -27,7 +26,7 @@ fn points_and_bars_have_correct_coordinates() {
     assert_eq!([curve[3] - curve[1], curve[5] - curve[1]], [CURVES_HEIGHT / 2.0, CURVES_HEIGHT]);
     assert!(svg.contains(&format!(r#"y="{:.1}" dy=".35em" class="end dim">1 %<"#, curve[3])), "{svg}");
     assert_eq!(2.0 * (short[2] - short[0]), long[2] - long[0]);
-    assert_eq!(lines(INK)[1][0], short[2], "the limit");
+    assert_eq!(lines(INK)[0][0], short[2], "the limit");
     assert_eq!(lines(COLORS[1]).pop().unwrap(), [short[2], long[1], long[2], long[1]], "the part over the limit");
 }
 

@@ -70,13 +70,6 @@ fn replicas_never_exceed_nodes() {
     assert!(findings.headline.contains("and 1 replica, the only node has 1.00"), "{}", findings.headline);
 }
 
-#[test]
-fn durability_remark_needs_spare_nodes() {
-    let says_so =
-        |flags: &str| ask(&format!("balance --vnodes 4 {flags}")).unwrap().remarks.concat().contains("durability");
-    assert_eq!(["--nodes 4", "--nodes 5", "--nodes 5 --replicas 1"].map(says_so), [false, true, false]);
-}
-
 /// A node holds at most one copy of each key, whatever its weight.
 #[test]
 fn headline_reports_excessive_weight() {
