@@ -8,7 +8,7 @@ use crate::command::Query;
 use crate::command::grammar::{ArgKind, Flag, HelpGroup, SPECS, Spec};
 
 pub(super) fn specs() -> impl Iterator<Item = &'static Spec> {
-    SPECS.iter().filter(|spec| spec.group == HelpGroup::Choose || spec.name == "plan")
+    SPECS.iter().filter(|spec| spec.group == HelpGroup::Choose)
 }
 
 pub(super) fn find(name: &str) -> Option<&'static Spec> {
@@ -16,17 +16,12 @@ pub(super) fn find(name: &str) -> Option<&'static Spec> {
 }
 
 pub(super) fn subcommand(spec: &'static Spec) -> Command {
-    let arguments = spec.arguments.iter().map(|argument| {
-        let arg = Arg::new(argument.name).value_name(argument.name).required(!argument.optional);
-        if spec.repeats > 0 && argument.optional { arg.num_args(1..) } else { arg }
-    });
     let first_sentence = spec.summary.split_once(". ").map_or(spec.summary, |(first, _)| first);
 
     Command::new(spec.name)
         .about(first_sentence.trim_end_matches('.'))
         .long_about(spec.summary)
         .visible_aliases(spec.aliases)
-        .args(arguments)
         .args(spec.flags.iter().map(flag_arg))
         .after_help(format!("Example: kvsim {}\nMore: kvsim guide answers", spec.example))
 }
@@ -49,15 +44,15 @@ pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
     let (name, matches) = matches.subcommand()?;
     let spec = find(name)?;
 
-    let typed = |id| {
+    let typed = |flag: &Flag| {
         // clap gives an absent switch the value `false`. A query would take any value to mean that it was given.
-        let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);
-        let values = if is_typed { matches.get_raw(id) } else { None };
-        values.into_iter().flatten().map(|value| value.to_string_lossy().into_owned())
+        if matches.value_source(id(flag)) != Some(ValueSource::CommandLine) {
+            return None;
+        }
+        let value = matches.get_raw(id(flag))?.next()?;
+        Some((flag.name, value.to_string_lossy().into_owned()))
     };
-    let arguments = spec.arguments.iter().flat_map(|argument| typed(argument.name)).collect();
-    let flags = spec.flags.iter().filter_map(|flag| Some((flag.name, typed(id(flag)).next()?))).collect();
-    Some(Query { spec, arguments, flags })
+    Some(Query { spec, arguments: Vec::new(), flags: spec.flags.iter().filter_map(typed).collect() })
 }
 
 fn id(flag: &Flag) -> &'static str {

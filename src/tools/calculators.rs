@@ -77,16 +77,16 @@ impl<'a> QueryContext<'a> {
     }
 }
 
-/// Answers a query, about the session's cluster if there is one. The cluster is not changed.
+/// Answers a query, about the session's cluster if there is one. `plan` needs one. The cluster is not changed.
 ///
 /// Errors are E401 for a wrong value, E402 for a file, and [`CommandError::Stopped`] once `interrupt` is set.
 pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBool>) -> Result<Findings, CommandError> {
     let context = QueryContext::new(query, cluster, interrupt)?;
-    match query.spec.name {
-        "compare" => compare::answer(&context),
-        "balance" => balance::answer(&context),
-        "plan" => plan::answer(&context),
-        name => unreachable!("the grammar makes no query of {name}"),
+    match (query.spec.name, cluster) {
+        ("compare", _) => compare::answer(&context),
+        ("balance", _) => balance::answer(&context),
+        ("plan", Some(cluster)) => plan::answer(&context, cluster),
+        (name, _) => unreachable!("{name} is no query, or is one only in a session"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The analysis commands (`compare`, `balance`, `plan`), as subcommands and at the prompt.
+//! The calculators: `compare` and `balance` as subcommands and at the prompt, and `plan --bandwidth`.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -19,7 +19,7 @@ fn program(line: &str, folder: &Path) -> Output {
 #[test]
 fn help_examples_run_and_plot() {
     let folder = tempfile::tempdir().expect("a directory");
-    for name in ["compare", "balance", "plan"] {
+    for name in ["compare", "balance"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
         let (_, example) = help.split_once("Example: kvsim ").expect("an example");
         let output = program(&format!("{} --save {name}.svg", example.lines().next().expect("a line")), folder.path());
@@ -78,11 +78,27 @@ fn missing_latency_file_is_one_error() {
 /// The plan for a dead node reports the data that has no live copy.
 #[test]
 fn plan_handles_several_and_dead_nodes() {
-    let several = program("plan removenode node1 node2 --data 2T --bandwidth 10Gbps --format json", Path::new("."));
-    let answer = objects(&several.stdout).remove(0);
+    let (answers, _) = json("fill 20; plan removenode node1 node2 --vnodes 4 --bandwidth 10Gbps", &[]);
+    let answer = &answers[1];
     assert_eq!((answer["ids"][1].as_str(), answer["bytes_per_second"].as_u64()), (Some("node2"), Some(1_250_000_000)));
-    let dead = run("kill node3; plan removenode node3 --data 3TB", &["--replicas", "1"]);
-    assert!(text(&dead.stdout).contains("B has no live copy"));
+    // The estimate is for one replica. The session has three, so it still knows the keys of the dead node.
+    let dead = run("fill 20; kill node3; plan removenode node3 --replicas 1 --vnodes 4", &[]);
+    assert!(text(&dead.stdout).contains("has no live copy"));
+}
+
+#[test]
+fn plan_is_saved_with_its_plot() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let output = program("-c 'fill 20; plan addnode --vnodes 4 --save plan.svg'", folder.path());
+    assert!(text(&output.stdout).contains('█'), "{}", text(&output.stderr));
+    assert!(fs::read_to_string(folder.path().join("plan.svg")).expect("a file").contains("</svg>"));
+}
+
+#[test]
+fn plan_as_subcommand_points_to_the_prompt() {
+    let output = program("plan addnode node4", Path::new("."));
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).contains("hint: type it at the prompt, or: kvsim -c 'plan addnode node4'"));
 }
 
 #[test]

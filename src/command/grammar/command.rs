@@ -18,7 +18,7 @@ pub enum Command {
     PlanAddNode { id: String, weight: f64 },
     /// `plan removenode ID ..`
     PlanRemoveNode { ids: Vec<String> },
-    /// `compare`, `balance` and the other commands of `tools::calculators`.
+    /// `compare`, `balance` and `plan --bandwidth`, which the calculators answer.
     Query(Query),
     /// `repair`
     Repair,

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::Spec;
+use super::{HelpGroup, Spec};
 use crate::command::{UsageError, escape, units};
 
 /// A command such as `compare`, with its values as they were typed.
@@ -87,7 +87,12 @@ impl Query {
 
     /// Returns the hint for an error that has no better one: it points to the command's help.
     pub fn usual_hint(&self) -> String {
-        format!("kvsim {} --help explains the flags", self.spec.name)
+        let name = self.spec.name;
+        match self.spec.group {
+            HelpGroup::Choose => format!("kvsim {name} --help explains the flags"),
+            // Only the calculators are subcommands too.
+            _ => format!("help {name} explains the flags"),
+        }
     }
 }
 

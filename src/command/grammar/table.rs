@@ -137,16 +137,14 @@ pub static SPECS: &[Spec] = &[
         .repeats(1)
         .flags(&[
             WEIGHT,
-            setting("--nodes", "N", "nodes before the change (12, or the session's)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (8,32,128, and the session's)"),
-            setting("--replicas", "N", "replicas of each key (3, or the session's)"),
-            setting("--data", "SIZE", "all keys and values, each counted once (1TB, or the session's)"),
-            BANDWIDTH,
+            setting("--replicas", "N", "replicas of each key (the session's)"),
+            setting("--bandwidth", "RATE", "the rate at which one node can send or receive (100MB/s)"),
             SAVE,
         ])
-        .summary("Shows what adding or removing a node would move. Changes nothing. With --data, --bandwidth or \
-                  --nodes, it estimates bytes and time for several numbers of virtual nodes, and ID is optional.")
-        .example("plan addnode --nodes 12 --data 2TB --bandwidth 100MB/s")
+        .summary("Shows what adding or removing a node would move. Changes nothing. With --bandwidth, it estimates \
+                  the time for several numbers of virtual nodes, and ID is optional.")
+        .example("fill 100; plan addnode node4 --bandwidth 1KB/s")
         .build(build_plan),
     command(Ring, "repair", "make all replicas equal", &[])
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
@@ -592,7 +590,6 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
 const SIMULATED_FAILOVER: crate::types::Time = crate::types::Time(10_000_000);
 
 const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
-const BANDWIDTH: Flag = setting("--bandwidth", "RATE", "the rate at which one node can send or receive (100MB/s)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 

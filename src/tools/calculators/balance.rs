@@ -122,10 +122,14 @@ fn read_layouts(context: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageErro
     let weight = |text: &str| units::decimal(text).filter(|weight| (0.01..=100.0).contains(weight));
     let list = |text: &str| text.split(',').map(weight).collect::<Option<Vec<_>>>();
     let weights = query.value("--weights", "a list of weights from 0.01 to 100 (2,2,0.5)", list)?;
-    let mut layouts = match query.counts("--nodes", 1..=MAX_DESCRIBED_NODES)? {
-        Some(counts) => counts.into_iter().map(NodeLayout::numbered).collect(),
-        None => vec![NodeLayout::of(context, None, 12)?],
+    let mut layouts = match (query.counts("--nodes", 1..=MAX_DESCRIBED_NODES)?, context.cluster) {
+        (Some(counts), _) => counts.into_iter().map(NodeLayout::numbered).collect(),
+        (None, Some(cluster)) => vec![NodeLayout::of(cluster)],
+        (None, None) => vec![NodeLayout::numbered(12)],
     };
+    if layouts[0].labels.is_empty() {
+        return Err(query.error("the cluster has no nodes", "describe one with --nodes 12"));
+    }
 
     let Some(weights) = weights else { return Ok(layouts) };
     if weights.len() > layouts[0].len() {

@@ -1,8 +1,9 @@
-//! The cluster that `balance` and `plan` are about: the session's, or one that flags describe.
+//! The cluster that `balance` and `plan` are about: the session's, or one that the flags of `balance` describe.
 
 use std::sync::Arc;
 
 use super::QueryContext;
+use crate::cluster::Cluster;
 use crate::command::UsageError;
 use crate::command::numbers::grouped;
 use crate::ring::Member;
@@ -22,20 +23,13 @@ impl NodeLayout {
         NodeLayout { labels, weights: vec![1.0; count as usize] }
     }
 
-    /// Returns `count` nodes if that is given, else the session's nodes, else `default` nodes.
-    pub fn of(context: &QueryContext<'_>, count: Option<u64>, default: u64) -> Result<NodeLayout, UsageError> {
-        let (None, Some(cluster)) = (count, context.cluster) else {
-            return Ok(NodeLayout::numbered(count.unwrap_or(default)));
-        };
-        if cluster.world().ring_members().is_empty() {
-            return Err(context.query.error("the cluster has no nodes", "describe one with --nodes 12"));
-        }
-
+    /// Returns the members of a cluster's ring.
+    pub fn of(cluster: &Cluster) -> NodeLayout {
         // A member has no weight, but its virtual nodes are in proportion to it.
         let node =
             |member: &Member| (member.label.clone(), f64::from(member.vnodes) / f64::from(cluster.config().vnodes));
         let (labels, weights) = cluster.world().ring_members().iter().map(node).unzip();
-        Ok(NodeLayout { labels, weights })
+        NodeLayout { labels, weights }
     }
 
     pub fn len(&self) -> usize {

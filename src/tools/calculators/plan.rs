@@ -1,4 +1,4 @@
-//! `plan` for a described cluster: the bytes that a ring change moves, and for how long.
+//! `plan --bandwidth`: the bytes that a change of the session's ring moves, and for how long.
 //!
 //! The bytes come from the difference of two real rings. One ring's tokens are luck, so numbers of virtual nodes are
 //! compared by their means over random rings. The time is a lower bound: all transfers run at once, and only the bandwidth
@@ -7,18 +7,19 @@
 use std::collections::BTreeMap;
 
 use super::balance::random_rings::{INTERVAL, quantile, sorted};
-use super::layout::{MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, NodeLayout, default_copies, featured, width};
+use super::layout::{MAX_INTERVAL_TOKENS, NodeLayout, default_copies, featured};
 use super::{QueryContext, bar_plot, table};
 use crate::api::Error;
 use crate::api::movement::transfers;
+use crate::cluster::Cluster;
 use crate::command::findings::{Figure, Findings};
 use crate::command::numbers::{bytes, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, escape, grammar, units};
 use crate::ring::{Member, Ring};
 use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
 
-pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let change = DescribedChange::read(context)?;
+pub fn answer(context: &QueryContext<'_>, cluster: &Cluster) -> Result<Findings, CommandError> {
+    let change = PlannedChange::read(context, cluster)?;
     let bandwidth = read_bandwidth(context.query)?;
     let data = DataVolume::read(context)?;
     let vnodes = change.layout.vnodes(context, &[8, 32, 128])?;
@@ -38,8 +39,6 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     // The layout includes a joining node, which is not there before the change.
     let nodes = change.layout.len() as u64 - u64::from(change.joins);
     let subject = format!("{} {}", if change.joins { "Adding" } else { "Removing" }, labels.join(" "));
-    // The session's tokens are known. Those of a described cluster are not.
-    let known = (context.cluster.is_some() && !context.query.has("--nodes")).then_some(&exact);
     let bar = |sample: &CostSample| {
         let mean = sample.mean(|cost| cost.pair_bytes);
         (counted(sample.vnodes, "vnode"), mean, size(mean))
@@ -59,7 +58,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     }
 
     Ok(Findings {
-        headline: headline(&subject, main, known, bandwidth),
+        headline: headline(&subject, main.vnodes, &exact, bandwidth),
         fields: vec![
             ("change", if change.joins { "addnode" } else { "removenode" }.into()),
             ("ids", labels.into()),
@@ -77,32 +76,24 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     })
 }
 
-/// Gives the cost on the `known` ring, or else the mean of the sample.
-fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, bandwidth: u64) -> String {
-    let figure = |of: fn(&ChangeCost) -> f64| known.map_or(sample.mean(of), of);
-    let moved = figure(|cost| cost.moved);
-    let stranded = figure(|cost| cost.stranded);
-    let time = duration(figure(|cost| cost.seconds));
-    let ring = counted(sample.vnodes, "virtual node");
-
-    let mean = match (known, sample.interval(|cost| cost.moved)) {
-        (Some(_), _) => String::new(),
-        (None, None) => " on average".to_owned(),
-        (None, Some([low, high])) => format!(" on average (99 % of rings: {} to {})", size(low), size(high)),
-    };
-    let headline = match moved {
+/// Gives the cost on the ring with the real node names.
+fn headline(subject: &str, vnodes: u64, cost: &ChangeCost, bandwidth: u64) -> String {
+    let ring = counted(vnodes, "virtual node");
+    let time = duration(cost.seconds);
+    let mut headline = match cost.moved {
         0.0 => format!("{subject} moves nothing with {ring}."),
-        _ => format!(
-            "{subject} moves {}{mean} and takes at least {time} at {}/s, with {ring}.",
-            size(moved),
-            bytes(bandwidth)
-        ),
+        moved => {
+            format!("{subject} moves {} and takes at least {time} at {}/s, with {ring}.", size(moved), bytes(bandwidth))
+        }
     };
-    if stranded > 0.0 { format!("{headline} {} has no live copy and cannot move.", size(stranded)) } else { headline }
+    if cost.stranded > 0.0 {
+        headline += &format!(" {} has no live copy and cannot move.", size(cost.stranded));
+    }
+    headline
 }
 
 /// A node that joins, or nodes that leave.
-struct DescribedChange {
+struct PlannedChange {
     /// All nodes, with those that join or leave.
     layout: NodeLayout,
     changed: Vec<NodeId>,
@@ -156,8 +147,8 @@ impl CostSample {
     }
 }
 
-impl DescribedChange {
-    fn read(context: &QueryContext<'_>) -> Result<DescribedChange, CommandError> {
+impl PlannedChange {
+    fn read(context: &QueryContext<'_>, cluster: &Cluster) -> Result<PlannedChange, CommandError> {
         let query = context.query;
 
         let joins = match query.arguments.first().and_then(|word| grammar::find(word)).map(|spec| spec.name) {
@@ -166,8 +157,10 @@ impl DescribedChange {
             _ => return context.refuse("the change must be addnode or removenode", query.usual_hint()),
         };
         let ids = &query.arguments[1..];
-        let count = query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?;
-        let mut layout = NodeLayout::of(context, count, 12)?;
+        let mut layout = NodeLayout::of(cluster);
+        if layout.labels.is_empty() {
+            return context.refuse("the cluster has no nodes", "add one: addnode node1");
+        }
         let is_weight = |weight: &f64| *weight > 0.0 && *weight <= MAX_VNODES.into();
         let weight =
             query.value("--weight", grammar::ArgKind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
@@ -201,12 +194,7 @@ impl DescribedChange {
         }
 
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
-        let down = match context.cluster {
-            // With `--nodes`, the nodes are not the session's, even if they have the same names.
-            Some(cluster) if count.is_none() => cluster.world().down_nodes(),
-            _ => Vec::new(),
-        };
-        Ok(DescribedChange { layout, changed, joins, copies, down })
+        Ok(PlannedChange { layout, changed, joins, copies, down: cluster.world().down_nodes() })
     }
 
     fn random_costs(
@@ -278,46 +266,26 @@ impl DescribedChange {
     }
 }
 
-/// One copy of all data.
-enum DataVolume {
-    /// Bytes that are spread evenly over all hashes.
-    Even(u64),
-    /// The session's keys with their sizes, sorted by token.
-    Keys(Vec<(Token, u64)>),
+/// One copy of the session's data.
+struct DataVolume {
+    /// The token and the size of each key, sorted by token.
+    keys: Vec<(Token, u64)>,
 }
 
 impl DataVolume {
     fn read(context: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
-        let given = read_data(context.query)?;
-        if given.is_some() || context.cluster.is_none() {
-            return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
-        }
-
         let keys = context.key_sizes()?;
         if keys.is_empty() {
-            return context.refuse("the cluster holds no keys", "describe its data with --data 2TB");
+            return context.refuse("the cluster holds no keys", "write some: fill 1000");
         }
-        Ok(DataVolume::Keys(keys))
+        Ok(DataVolume { keys })
     }
 
     /// Returns the bytes in a range.
     fn within(&self, range: TokenRange) -> f64 {
-        match self {
-            DataVolume::Even(total) => *total as f64 * width(range),
-            DataVolume::Keys(keys) => {
-                let rest = &keys[keys.partition_point(|(token, _)| *token < range.first)..];
-                rest.iter().take_while(|(token, _)| *token <= range.last).map(|(_, size)| size).sum::<u64>() as f64
-            }
-        }
+        let rest = &self.keys[self.keys.partition_point(|(token, _)| *token < range.first)..];
+        rest.iter().take_while(|(token, _)| *token <= range.last).map(|(_, size)| size).sum::<u64>() as f64
     }
-}
-
-/// Reads `--data`, in bytes.
-fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
-    query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", |text| {
-        let size = units::size(text).or_else(|| units::size(&format!("{text}B")));
-        size.filter(|size| (1..=1_000_000 * TERABYTE).contains(size))
-    })
 }
 
 /// Returns bytes per second.
@@ -343,8 +311,6 @@ fn duration(seconds: f64) -> String {
         _ => format!("{} h", significant(seconds / 3_600.0)),
     }
 }
-
-const TERABYTE: u64 = 1_000_000_000_000;
 
 #[cfg(test)]
 mod tests;

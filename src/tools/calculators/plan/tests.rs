@@ -1,6 +1,8 @@
-use crate::api::RingChangeReport;
+use crate::api::{RequestOptions, RingChangeReport};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
-use crate::tools::calculators::testing::{ask, *};
+use crate::tools::calculators::answer;
+use crate::tools::calculators::testing::*;
 
 /// Compares the row of the session's 8 virtual nodes with a report of the cluster.
 #[track_caller]
@@ -11,7 +13,7 @@ fn assert_same(plan: &Findings, report: &RingChangeReport) {
     assert_eq!(cell("pairs"), report.pairs.len());
     assert_eq!([cell("busiest_from"), cell("busiest_to")], [&*busiest.from, &*busiest.to]);
     assert_eq!(cell("busiest_bytes"), busiest.bytes);
-    assert!(plan.headline.ends_with("with 8 virtual nodes.") && !plan.headline.contains("average"));
+    assert!(plan.headline.ends_with("with 8 virtual nodes."));
 }
 
 #[test]
@@ -29,62 +31,92 @@ fn plan_agrees_with_addnode_and_removenode() {
     assert!(numbers(&plan.tables[1], "hours")[0] * 3.6e6 < 0.9 * numbers(&plan.tables[1], "moved_bytes")[0]);
 }
 
+/// The bytes of the keys and values in a [`cluster_of`].
+const DATA_BYTES: f64 = 5_000.0;
+
+/// Returns equal nodes of 8 tokens, which hold three copies of 50 keys.
+fn cluster_of(nodes: usize) -> Cluster {
+    let config = ClusterConfig { nodes, vnodes: 8, table_shards: 1, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    for number in 0..50 {
+        cluster.put(format!("k{number:02}").as_bytes(), &[b'v'; 97], &RequestOptions::default()).unwrap();
+    }
+    cluster
+}
+
+#[track_caller]
+fn assert_refused_on(cluster: &Cluster, line: &str, reason: &str) {
+    let error = answer(&parsed(line).unwrap(), Some(cluster), Default::default()).unwrap_err().to_string();
+    assert!(error.contains(reason), "{line}: {error}");
+}
+
 #[test]
 fn more_vnodes_narrow_interval_around_same_mean() {
-    let findings = ask("plan addnode --nodes 12 --vnodes 4,16 --data 2TB --bandwidth 1Gbit/s").unwrap();
-    assert!(findings.headline.contains("on average (99 % of rings: "), "{}", findings.headline);
-    let (table, fair) = (&findings.tables[0], 3.0 * 2e12 / 13.0);
+    let findings = ask_about(&cluster_of(6), "plan addnode --vnodes 2,8 --bandwidth 1Mbit/s");
+    let (table, fair) = (&findings.tables[0], 3.0 * DATA_BYTES / 7.0);
     let moved = numbers(table, "moved_bytes");
-    moved.iter().for_each(|moved| assert_near(*moved, fair, 0.02));
-    assert_near(numbers(table, "hours")[1], moved[1] / 125e6 / 3_600.0, 1e-9);
+    moved.iter().for_each(|moved| assert_near(*moved, fair, 0.03));
+    assert_near(numbers(table, "hours")[1], moved[1] / 125e3 / 3_600.0, 1e-3);
     let ends: Vec<[f64; 2]> = serde_json::from_value(cells(table, "moved_99").into()).unwrap();
     assert!([ends[0][0], ends[1][0], fair, ends[1][1], ends[0][1]].is_sorted(), "{ends:?}");
-    let removal = ask("plan removenode --nodes 13 --vnodes 4,16 --data 2TB").unwrap();
+    let removal = ask_about(&cluster_of(7), "plan removenode --vnodes 2,8");
     assert_eq!(numbers(&removal.tables[0], "moved_bytes"), moved);
 }
 
 #[test]
 fn large_ring_has_only_a_mean() {
-    let findings = ask("plan addnode --nodes 200 --vnodes 256").unwrap();
-    assert!(findings.headline.contains("on average and") && cells(&findings.tables[0], "moved_99")[0].is_null());
+    let findings = ask_about(&cluster_of(12), "plan addnode --vnodes 4096");
+    assert!(cells(&findings.tables[0], "moved_99")[0].is_null());
+    assert!(findings.remarks.concat().contains("Intervals are omitted"));
 }
 
 /// With no more nodes than replicas, every node holds every key.
 #[test]
 fn small_cluster_moves_all_data_or_none() {
-    let moved = |line| numbers(&ask(line).unwrap().tables[0], "moved_bytes");
-    assert_eq!(moved("plan addnode --nodes 4 --vnodes 4 --replicas 5 --data 1GB"), [1e9]);
-    assert_eq!(moved("plan removenode --nodes 3 --vnodes 4"), [0.0]);
+    let cluster = cluster_of(3);
+    let moved = |line| numbers(&ask_about(&cluster, line).tables[0], "moved_bytes");
+    assert_eq!(moved("plan addnode --vnodes 4 --replicas 4"), [DATA_BYTES]);
+    assert_eq!(moved("plan removenode --vnodes 4"), [0.0]);
 }
 
 #[test]
 fn weight_needs_one_virtual_node() {
+    let cluster = cluster_of(3);
     let reason = "weight 0.01 times 1 is 0 virtual nodes";
-    assert_refused("plan addnode n4 --vnodes 1 --weight 0.01", reason);
+    assert_refused_on(&cluster, "plan addnode n4 --vnodes 1 --weight 0.01", reason);
     assert_refused("balance --vnodes 1 --weights 0.01", reason);
-    assert_refused("plan addnode --nodes 3 --weight 0.001", "is 0 virtual nodes");
-    let defaults = ask("plan addnode --nodes 3 --weight 0.004").unwrap();
-    assert_eq!(cells(&defaults.tables[0], "vnodes"), [128]);
-}
-
-#[test]
-fn weight_must_fit_the_session() {
-    let query = parsed("plan addnode --weight 0.01 --data 1GB").unwrap();
-    let error =
-        crate::tools::calculators::answer(&query, Some(&session()), Default::default()).unwrap_err().to_string();
-    assert!(error.contains("weight 0.01 times 8 is 0 virtual nodes"), "{error}");
+    // A default that does not fit is skipped, but the session's number must fit.
+    let defaults = ask("balance --nodes 2 --replicas 1 --weights 0.01").unwrap();
+    assert_eq!(numbers(&defaults.tables[0], "vnodes"), [128.0]);
+    assert_refused_on(
+        &cluster,
+        "plan addnode --weight 0.01 --bandwidth 1KB/s",
+        "weight 0.01 times 8 is 0 virtual nodes",
+    );
 }
 
 #[test]
 fn impossible_changes_are_refused() {
-    assert_refused("plan addnode NODE2 --nodes 3", "already exists");
-    assert_refused("plan addnode ../x --nodes 3", "is not a valid node name");
-    assert_refused("plan addnode a b --nodes 3", "only one node");
-    assert_refused("plan removenode node4 --nodes 3", "does not exist");
-    assert_refused("plan removenode --nodes 1", "no node would be left");
-    assert_refused("plan removenode --nodes 3 --weight 2", "applies only to addnode");
-    assert_refused("plan addnode --vnodes 4096 --weight 2", "is 8192 virtual nodes");
-    assert_refused("plan addnode --bandwidth 0MB/s", "not a rate");
-    assert_refused("plan addnode --bandwidth 1Gb/s", "not a rate");
-    assert_refused("plan addnode --data 2000PB", "not a size");
+    let cluster = cluster_of(3);
+    for (line, reason) in [
+        ("plan addnode NODE2 --vnodes 8", "already exists"),
+        ("plan addnode ../x --vnodes 8", "is not a valid node name"),
+        ("plan addnode a b --vnodes 8", "only one node"),
+        ("plan removenode node4 --vnodes 8", "does not exist"),
+        ("plan removenode node1 node2 node3 --vnodes 8", "no node would be left"),
+        ("plan removenode --vnodes 8 --weight 2", "applies only to addnode"),
+        ("plan addnode --vnodes 4096 --weight 2", "is 8192 virtual nodes"),
+        ("plan addnode --bandwidth 0MB/s", "not a rate"),
+        ("plan addnode --bandwidth 1Gb/s", "not a rate"),
+    ] {
+        assert_refused_on(&cluster, line, reason);
+    }
+}
+
+#[test]
+fn plan_needs_nodes_and_keys() {
+    for (nodes, reason) in [(0, "has no nodes"), (1, "holds no keys")] {
+        let (cluster, _) = Cluster::open(ClusterConfig { nodes, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+        assert_refused_on(&cluster, "plan addnode --bandwidth 1KB/s", reason);
+    }
 }
