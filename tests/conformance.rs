@@ -170,7 +170,7 @@ fn assert_increment_keeps_ttl(backend: &mut impl Backend) {
 fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
     let needs = [
         ("administration", vec!["consistency quorum", "repair"]),
-        ("inspection", vec!["where apple", "nodes", "show", "show node1", "keys node1", "stats", "status", "ring"]),
+        ("inspection", vec!["where apple", "nodes", "show", "show node1", "keys node1", "stats", "ring"]),
         ("changes", vec!["incr offered", "put offered 2 --if 1"]),
         ("node views", vec!["members", "leader", "metrics"]),
         ("faults", vec!["pause node3", "resume node3", "partition node3", "heal", "kill node3"]),

@@ -171,7 +171,7 @@ pub trait Inspection {
         Ok(self.stats_report()?.nodes)
     }
 
-    /// Returns the members as `nodetool status` shows them.
+    /// Returns the state of each node, with its part of the ring and its host ID.
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error>;
 
     /// Returns the ring change in progress, if the backend can tell.
@@ -182,9 +182,6 @@ pub trait Inspection {
 
 /// The knowledge of single nodes, in a cluster whose nodes gossip and elect a leader.
 pub trait NodeViews {
-    /// Returns the members as the node `seen_by` sees them, in the form of `nodetool status`.
-    fn status_view(&mut self, seen_by: &str) -> Result<Vec<StatusReport>, Error>;
-
     /// Returns the membership view of every node, or of the node `seen_by`.
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error>;
 

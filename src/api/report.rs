@@ -369,27 +369,15 @@ pub struct PlannedMember {
     pub pending: f64,
 }
 
-/// A node as `nodetool status` shows it.
+/// A node as `nodes` lists it.
 #[derive(Clone, Debug)]
 pub struct StatusReport {
-    /// The label of the node.
-    pub id: String,
-    /// The true state of its process, or the state that the asked node believes.
-    pub vitality: NodeStatus,
-    /// `N`ormal, `J`oining or `L`eaving.
-    pub phase: char,
-    /// The size of its log. `None` if it is down, or if another node was asked.
-    pub load_bytes: Option<u64>,
-    /// The number of its tokens.
-    pub tokens: u16,
-    /// The share of the hash space that it replicates. The shares add up to the number of copies.
+    /// Its label, state, faults and tokens.
+    pub node: NodeReport,
+    /// The share of the hash space that it replicates, from 0 to 1. The shares add up to the number of copies.
     pub owns: f64,
     /// The identifier in the headers of its log.
     pub host_id: u64,
-    /// True if it has lost data and serves no reads until it is restored.
-    pub is_recovering: bool,
-    /// The faults injected into this node.
-    pub faults: Vec<Fault>,
 }
 
 /// The ring in force.
@@ -707,19 +695,6 @@ pub struct MemberViewReport {
     pub epoch: Epoch,
     /// The observer's label.
     pub as_seen_by: String,
-}
-
-named_enum! {
-    /// The first column of `nodetool status`.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum NodeStatus {
-        /// `U`
-        Up = "up",
-        /// `D`
-        Down = "down",
-        /// `?`: suspected, or never heard of.
-        Unknown = "unknown",
-    }
 }
 
 /// The metrics that a backend can give.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::error::Error;
 use super::report::{
-    CopyState, NodeReport, NodeStatus, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport,
-    StatusReport, TokenReport,
+    CopyState, NodeReport, OperationCounts, OwnerReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport,
+    TokenReport,
 };
 use crate::node::Replica;
 use crate::ring::topology::{Stage, Topology};
@@ -102,23 +102,10 @@ impl ReplicaCopy {
 }
 
 impl StatusReport {
-    /// Reports a node as `nodetool status` does.
+    /// Reports a node with its share of `ring`. A node that is still joining has none.
     pub(crate) fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
-        StatusReport {
-            vitality: if node.state == "down" { NodeStatus::Down } else { NodeStatus::Up },
-            phase: match node.state {
-                "joining" => 'J',
-                "leaving" => 'L',
-                _ => 'N',
-            },
-            load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
-            tokens: node.tokens,
-            owns: ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective),
-            host_id,
-            is_recovering: node.state == "recovering",
-            faults: node.faults,
-            id: node.id,
-        }
+        let owns = ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective);
+        StatusReport { node, owns, host_id }
     }
 }
 
@@ -171,7 +158,7 @@ pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
 }
 
 /// Returns the share of the hash space for which each node is among the first `copies` replicas.
-pub fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
     let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
     for (range, owners) in ring.ranges() {
         // A range includes both ends. The whole ring has 2^64 hashes, which is one more than a u64 holds.

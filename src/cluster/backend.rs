@@ -146,10 +146,6 @@ impl Inspection for Cluster {
 }
 
 impl NodeViews for Cluster {
-    fn status_view(&mut self, seen_by: &str) -> Result<Vec<StatusReport>, Error> {
-        self.status_seen_by(seen_by)
-    }
-
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.member_views(seen_by)
     }

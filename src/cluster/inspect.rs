@@ -127,7 +127,7 @@ impl Cluster {
         Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
-    /// Returns each member as `nodetool status` shows it, sorted by label.
+    /// Returns each member with its share of the ring and its host ID, sorted by label.
     pub fn status(&self) -> Vec<StatusReport> {
         self.status_of(self.nodes())
     }

@@ -1,4 +1,4 @@
-//! The nodes' own views of the cluster: which members are up, which one leads, and which ranges each one owns.
+//! The nodes' own views of the cluster: which members are up, and which one leads.
 //!
 //! The simulator knows the truth, but these queries report what each node has learned from gossip and heartbeats.
 //! Views may differ, and they are wrong for a while after every fault. A node that is down or paused cannot be asked.
@@ -7,13 +7,10 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 use super::world::World;
-use super::world::control_plane::phase;
-use crate::api::summary::{down_note, shares};
-use crate::api::{
-    Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, NodeStatus, StatusReport, VoterReport,
-};
+use crate::api::summary::down_note;
+use crate::api::{Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, VoterReport};
 use crate::protocol::agent::Agent;
-use crate::protocol::membership::{MemberState, MemberView};
+use crate::protocol::membership::MemberView;
 use crate::types::NodeId;
 
 impl Cluster {
@@ -81,41 +78,6 @@ impl Cluster {
             seen_by: seen_by.map(str::to_owned),
             notes,
         })
-    }
-
-    /// Returns [`Cluster::status`] as one node sees it, by its own failure detector and topology. It knows the size of
-    /// its own log only.
-    ///
-    /// # Errors
-    /// E133 for an unknown node, E136 for one that is down or paused.
-    pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let world = &self.world;
-        let (observer, agent) = find_observer(world, label)?;
-        let topology = world.topology_at(observer).unwrap_or_else(|| world.empty_topology());
-        let views = agent.view(world.monotonic());
-        let shares = shares(topology.ring(), usize::MAX);
-        let own_log_bytes = world.store(observer).map(|store| store.stats().log_bytes);
-        let vitality = |id: NodeId| match views.iter().find(|view| view.node == id) {
-            // Incarnation 0 means that the observer has never heard from the member.
-            Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
-            Some(MemberView { state: MemberState::Up | MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
-            Some(_) => NodeStatus::Down,
-        };
-
-        let members = topology.nodes().into_iter().map(|member| StatusReport {
-            id: member.label.to_string(),
-            vitality: if member.id == observer { NodeStatus::Up } else { vitality(member.id) },
-            phase: phase(&topology, member.id),
-            load_bytes: if member.id == observer { own_log_bytes } else { None },
-            tokens: member.vnodes,
-            owns: shares.get(&member.id).copied().unwrap_or_default(),
-            host_id: world.config.host_id(&member.label),
-            is_recovering: agent.membership().self_report(member.id).condition.recovering,
-            faults: Vec::new(),
-        });
-        let mut members: Vec<StatusReport> = members.collect();
-        members.sort_by(|one, other| one.id.cmp(&other.id));
-        Ok(members)
     }
 }
 

@@ -280,22 +280,14 @@ fn report(backend: &mut impl Backend, command: Command) -> Result<Response, Comm
             Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
         }
         Command::Nodes => {
-            Response::Nodes { nodes: backend.inspection()?.node_reports()?, change: running_change(backend) }
+            Response::Nodes { nodes: backend.inspection()?.status_reports()?, change: running_change(backend) }
         }
         Command::Show => Response::Show(backend.inspection()?.stats_report()?),
         Command::ShowNamed { name, is_key, verbose } => show_named(backend.inspection()?, name, is_key, verbose)?,
         Command::Stats => Response::Stats(backend.inspection()?.stats_report()?),
-        Command::Status { seen_by: None } => {
-            let nodes = backend.inspection()?.status_reports()?;
-            Response::Status { nodes, seen_by: None, change: running_change(backend) }
-        }
         Command::Ring { key, tokens, verbose } => {
             let key = key.map(Key::new).transpose().map_err(Error::from)?;
             Response::Ring { ring: backend.inspection()?.ring_report(), key, tokens, verbose }
-        }
-        Command::Status { seen_by: Some(node) } => {
-            let nodes = backend.node_views()?.status_view(&node)?;
-            Response::Status { nodes, seen_by: Some(node), change: None }
         }
         Command::Members { seen_by } => Response::Members(backend.node_views()?.members_report(seen_by.as_deref())?),
         Command::Leader => Response::Leader(backend.node_views()?.leader_report()?),

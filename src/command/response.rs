@@ -3,9 +3,9 @@
 use super::grammar::HelpSubject;
 use crate::api::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, Error, EventReport, Explanation, FaultReport,
-    HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, NodeReport, PairReport, Placement,
-    PowerLossReport, ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport,
-    StatsReport, StatusReport, WriteReport,
+    HealReport, LeaderReport, MembersReport, MetricsReport, NodeCounters, PairReport, Placement, PowerLossReport,
+    ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport, StatsReport,
+    StatusReport, WriteReport,
 };
 use crate::history::Verdict;
 use crate::types::{Key, Levels, Time, Value};
@@ -64,7 +64,7 @@ pub enum Response {
     /// `clear --data`, with the number of keys that it deleted
     Cleared(u64),
     /// `nodes`, with the ring change in progress
-    Nodes { nodes: Vec<NodeReport>, change: Option<ChangeUnderWay> },
+    Nodes { nodes: Vec<StatusReport>, change: Option<ChangeUnderWay> },
     /// `show`
     Show(StatsReport),
     /// `show NODE`: the keys whose primary it is, and its other keys, each in byte order
@@ -73,8 +73,6 @@ pub enum Response {
     KeyCopies { key: Vec<u8>, copies: Vec<ReplicaCopy>, verbose: bool },
     /// `stats`
     Stats(StatsReport),
-    /// `status`: the true state, or the view of the node `seen_by`. A node's view has no `change`.
-    Status { nodes: Vec<StatusReport>, seen_by: Option<String>, change: Option<ChangeUnderWay> },
     /// `members`
     Members(MembersReport),
     /// `leader`

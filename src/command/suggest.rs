@@ -24,7 +24,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("keys", &["ls", "list", "scan"]),
     ("addnode", &["add", "join", "create", "bootstrap"]),
     ("removenode", &["leave", "decommission", "drain", "forget"]),
-    ("nodes", &["cluster", "servers"]),
+    ("nodes", &["cluster", "servers", "status"]),
     ("where", &["find", "locate", "getendpoints"]),
     ("explain", &["trace", "tracing", "why"]),
     ("compare", &["advise", "choose"]),

@@ -10,12 +10,12 @@ use super::{LiveClient, NodeAddr};
 use crate::api::backend::unsupported;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeStatus,
-    NodeViews, OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport,
-    Scanned, StatsReport, StatusReport, StoredKeys, VoterReport,
+    LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeViews,
+    OpReport, OpenTransactions, OperationCounts, Placement, ReplicaCopy, RequestOptions, RingReport, Scanned,
+    StatsReport, StatusReport, StoredKeys, VoterReport,
 };
 use crate::storage::directory::node_uid;
-use crate::types::{Epoch, Key, Level, Levels, NodeId};
+use crate::types::{Epoch, Key, Level, Levels};
 
 impl Backend for LiveClient {
     type Pending = Option<OpReport>;
@@ -105,7 +105,7 @@ impl Administration<Option<AdminResult>> for LiveClient {
     }
 }
 
-/// A running ring change is not reported by itself: `status` mentions it in a note.
+/// A running ring change is not reported by itself: `nodes` mentions it in a note.
 impl Inspection for LiveClient {
     fn ring_report(&mut self) -> RingReport {
         RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
@@ -171,32 +171,6 @@ impl Inspection for LiveClient {
 }
 
 impl NodeViews for LiveClient {
-    fn status_view(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let node = self.select(Some(label))?;
-        let ring = self.ring_report();
-        let view = self.pages(&node, "/members").pop().and_then(|(_, page)| page);
-        let status = self.pages(&node, "/status").pop().and_then(|(_, page)| page);
-        let (Some(view), Some(status)) = (view, status) else {
-            return Err(Error::NodeDown { label: label.to_owned() });
-        };
-
-        let report = |member: &Json| {
-            let id = u32::try_from(member["number"].as_u64()?).ok()?;
-            let label = member["node"].as_str()?;
-            let host_id = node_uid(cluster_of(&status).unwrap_or_default(), label, NodeId(id));
-            let vitality = match member_state(member) {
-                "up" => NodeStatus::Up,
-                "suspect" => NodeStatus::Unknown,
-                _ => NodeStatus::Down,
-            };
-            let node = self.bare_report(label, if member["in_ring"] == true { "up" } else { "joining" });
-            Some(StatusReport { vitality, ..StatusReport::of(host_id, node, &ring) })
-        };
-        let mut reports: Vec<StatusReport> = items(&view, "members").filter_map(report).collect();
-        reports.sort_by(|one, other| one.id.cmp(&other.id));
-        Ok(reports)
-    }
-
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.check_is_cluster("members")?;
         let nodes = self.select(seen_by)?;

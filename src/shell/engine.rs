@@ -43,7 +43,7 @@ fn answer(
 ) -> Result<Response, CommandError> {
     Ok(match command {
         Command::Help { about: HelpSubject::Basics } => Response::Help(HelpSubject::Engine),
-        Command::Nodes | Command::Status { seen_by: None } => reports::nodes(cluster),
+        Command::Nodes => reports::nodes(cluster),
         Command::Show | Command::Stats => reports::load(cluster),
         Command::Where { key, .. } => reports::placement(&key, &cluster.replicas(&key)?),
         Command::Leader => reports::leader(&cluster.leader()?),
@@ -176,7 +176,7 @@ fn alternative(command: &str) -> &'static str {
         "addnode" => "omit --weight and --via: only kvsim's ring has them",
         "removenode" => "remove one node at a time",
         "show" | "keys" => "omit the argument, or use where KEY and get KEY --via NODE",
-        "status" | "members" | "metrics" | "ring" => "use nodes, stats or where KEY",
+        "members" | "metrics" | "ring" => "use nodes, stats or where KEY",
         "back" | "goto" | "step" | "clock" => "real nodes run in real time: advance D waits",
         "begin" | "switch" | "commit" | "abort" => "use put --if for one key, or run kvsim for a simulated cluster",
         "repair" => "use heal or restart, then wait failover",

@@ -438,7 +438,7 @@ pub fn is_inspection(command: &Command) -> bool {
     matches!(
         command,
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
-        | C::Show | C::Stats | C::Status { .. } | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
+        | C::Show | C::Stats | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
         | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
         | C::ShowNamed { .. } | C::History { .. } | C::Help { .. } | C::Exit
     )

@@ -417,7 +417,7 @@ fn node_of_a_diverged_copy_is_refused() {
 #[test]
 fn random_cluster_id_does_not_affect_output() {
     let commands =
-        "put a 1; kill node2 --power-loss; restart node2; addnode x; status; status --as x; put b 2; back; clock";
+        "put a 1; kill node2 --power-loss; restart node2; addnode x; nodes; members --as x; put b 2; back; clock";
     let (code, out, said) = on_directory(temporary().path(), commands, &[]);
     assert_eq!(code, Some(0), "{said}");
     assert_eq!(out, text(&crate::cli::run(commands, &[]).stdout));

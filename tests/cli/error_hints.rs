@@ -147,8 +147,8 @@ fn e136_named_command_changes_node_state() {
 }
 
 #[test]
-fn e136_resumed_node_reports_status() {
-    retried("pause node1; status --as node1", "KV-E136", "resume node1");
+fn e136_resumed_node_shows_its_view() {
+    retried("pause node1; members --as node1", "KV-E136", "resume node1");
 }
 
 #[test]

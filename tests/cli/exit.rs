@@ -260,7 +260,6 @@ fn bad_input_changes_nothing() {
         ("restart node1", "KV-E136"),
         ("addnode x --via node9", "KV-E133"),
         ("members --as node9", "KV-E133"),
-        ("status --as node9", "KV-E133"),
         ("events --kind elected", "KV-E401"),
         ("put a 2 --consistency three", "KV-E201"),
         ("get a --consistency three", "KV-E201"),
@@ -305,10 +304,10 @@ fn requests_fail_without_nodes_or_quorum() {
 
 #[test]
 fn view_of_dead_node_is_rejected() {
-    let output = run("kill node2; members --as node2; status --as node2; members; leader", &["--format", "json"]);
+    let output = run("kill node2; members --as node2; members; leader", &["--format", "json"]);
     assert_eq!(output.status.code(), Some(1));
     let codes: Vec<_> = objects(&output.stderr).into_iter().map(|error| error["code"].clone()).collect();
-    assert_eq!(codes, ["KV-E136", "KV-E136"]);
+    assert_eq!(codes, ["KV-E136"]);
     assert_eq!(objects(&output.stdout).len(), 3, "the others are asked");
 }
 
@@ -458,7 +457,7 @@ fn argument_error_has_message_and_hint() {
 
 #[test]
 fn only_failed_writes_say_nothing_changed() {
-    let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; status --as node1; leader; \
+    let reads = "get k; exists k; mget k l; explain get k; keys; keys node1; count; where k; nodes; leader; \
                  members --as node1; plan addnode x; plan removenode node1; latency file:missing; dump .; get";
     for (nodes, trouble, write) in [
         ("1", "put k v", "removenode node1"),

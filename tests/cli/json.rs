@@ -123,13 +123,11 @@ fn stats_fields() {
     let sum: f64 = nodes.iter().map(|node| node["share"].as_f64().unwrap()).sum();
     assert!((sum - 1.0).abs() < 1e-9, "shares are ratios and add up: {sum}");
     assert_fields(&object["operations"], "issued ok failed indeterminate in_flight");
-    let object = last("nodes");
-    assert_fields(&object["nodes"][0], "id state tokens faults");
     assert_fields(&last("show"), "command ok keys copies nodes cv max_over_mean operations");
 }
 
 #[test]
-fn leader_members_and_status_fields() {
+fn leader_and_members_fields() {
     let object = last("advance 1s; leader");
     assert_fields(&object, "command ok leader term epoch ready voters known_to");
     assert_eq!((&object["leader"], &object["term"], &object["epoch"]), (&value!("node1"), &value!(1), &value!(1)));
@@ -150,12 +148,17 @@ fn leader_members_and_status_fields() {
     assert_eq!(told[2], (&node3, &up, &node3));
     let phi = rows[1]["phi"].as_f64().unwrap();
     assert!(phi >= 8.0 && (phi * 10.0).fract() < 1e-9, "one decimal: {phi}");
+}
 
-    let object = last("advance 1s; kill node2; advance 2500ms; status --as node3");
-    assert_fields(&object, "command ok as_seen_by nodes");
-    let told: Vec<_> = object["nodes"].as_array().unwrap().iter().map(|node| &node["status"]).collect();
-    assert_eq!(told, ["up", "unknown", "up"]);
-    assert_fields(&last("status"), "command ok nodes");
+#[test]
+fn nodes_have_their_shares_and_host_ids() {
+    let object = last("addnode node4; kill node2; nodes");
+    assert_fields(&object, "command ok nodes");
+    let nodes = object["nodes"].as_array().unwrap();
+    assert_fields(&nodes[1], "id state tokens faults owns host_id");
+    let owned: f64 = nodes.iter().map(|node| node["owns"].as_f64().unwrap()).sum();
+    assert!((owned - 3.0).abs() < 1e-9, "{owned}");
+    assert_ne!(nodes[0]["host_id"], nodes[1]["host_id"]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use kvsim::api::latency::Latency;
 use kvsim::api::{
     ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
-    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport, NodeStatus,
+    LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport,
     OperationCounts, PairReport, Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport,
     StatusReport, VoterReport, WriteReport,
 };
@@ -194,22 +194,7 @@ fn joining() -> ChangeUnderWay {
 }
 
 fn status() -> Vec<StatusReport> {
-    let node = |id: &str, vitality, phase, load_bytes| StatusReport {
-        id: id.to_owned(),
-        vitality,
-        phase,
-        load_bytes,
-        tokens: 128,
-        owns: 0.75,
-        host_id: 0xabcd,
-        is_recovering: id == "node2",
-        faults: Vec::new(),
-    };
-    vec![
-        node("node1", NodeStatus::Unknown, 'N', None),
-        node("node2", NodeStatus::Up, 'L', Some(1_234)),
-        node("node3", NodeStatus::Down, 'J', None),
-    ]
+    stats().nodes.into_iter().map(|node| StatusReport { node, owns: 0.75, host_id: 0xabcd }).collect()
 }
 
 fn event(at: u64, node: Option<&str>, kind: &'static str, detail: &str) -> EventReport {
@@ -299,7 +284,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("count", Response::Count { keys: 1, notes: Vec::new() }),
         ("clear", Response::ClearScreen),
         ("clear", Response::Cleared(3_000)),
-        ("nodes", Response::Nodes { nodes: stats().nodes, change: Some(joining()) }),
+        ("nodes", Response::Nodes { nodes: status(), change: Some(joining()) }),
         ("nodes", Response::Nodes { nodes: vec![], change: None }),
         ("show", Response::Show(stats())),
         ("stats", Response::Stats(stats())),
@@ -312,8 +297,6 @@ fn answers() -> Vec<(&'static str, Response)> {
             "members",
             Response::Members(MembersReport { members: vec![], leaders: vec![], seen_by: None, notes: vec![] }),
         ),
-        ("status", Response::Status { nodes: status(), seen_by: Some("node2".to_owned()), change: None }),
-        ("status", Response::Status { nodes: status(), seen_by: None, change: Some(joining()) }),
         ("kill", Response::Killed { node: "node2".to_owned(), now: Time(412_999) }),
         (
             "restart",
@@ -488,6 +471,19 @@ fn narrow_windows_shorten_the_bars() {
     let narrow = TextStyle { width: 40, ..TERMINAL };
     let show = |look| String::from_utf8(text::render(&Response::Show(stats()), look)).expect("text");
     assert!(show(narrow).matches('█').count() < show(TERMINAL).matches('█').count());
+}
+
+#[test]
+fn nodes_fit_40_columns() {
+    let listed = |state| {
+        let status = StatusReport { node: node("node1", state, 0, 0, 0.0), owns: 1.0, host_id: 0xabcd };
+        let response = Response::Nodes { nodes: vec![status], change: None };
+        String::from_utf8(text::render(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
+    };
+    for text in ["up", "recovering"].map(listed) {
+        assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
+    }
+    assert!(listed("up").contains("100.0 %"));
 }
 
 /// Long lines are wrapped between words, or omit what does not fit.

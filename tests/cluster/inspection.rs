@@ -1,6 +1,6 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::api::{Explanation, MessageEnd, NodeStatus, OpReport, RequestOptions, TracedMessage};
+use kvsim::api::{Explanation, MessageEnd, OpReport, RequestOptions, TracedMessage};
 use kvsim::cluster::Cluster;
 use kvsim::internals::command::{Response, execute, parse, split};
 use kvsim::internals::types::{Level, Time};
@@ -121,9 +121,7 @@ fn ownership_sums_to_replica_count() {
     let status = cluster.status();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
-    assert!(
-        status.iter().all(|node| node.vitality == NodeStatus::Up && node.phase == 'N' && node.load_bytes.is_some())
-    );
+    assert!(status.iter().all(|status| status.node.state == "up" && status.node.log_bytes > 0));
     let ring = cluster.ring();
     let (primary, effective) =
         ring.owners.iter().fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
@@ -135,9 +133,7 @@ fn ownership_sums_to_replica_count() {
     assert_eq!(token.replicas, placement.replicas);
     cluster.kill("node3").unwrap();
     let status = cluster.status();
-    assert!(
-        status[2].vitality == NodeStatus::Down && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9
-    );
+    assert!(status[2].node.state == "down" && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9);
 }
 
 #[test]

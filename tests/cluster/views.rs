@@ -1,8 +1,8 @@
-//! Each node's own view of the leader, liveness and ownership.
+//! Each node's own view of the leader and of the other members.
 
 use std::collections::BTreeSet;
 
-use kvsim::api::{HealScope, MembersReport, NodeStatus};
+use kvsim::api::{HealScope, MembersReport};
 use kvsim::cluster::Cluster;
 use kvsim::internals::EVENT_KINDS;
 use kvsim::internals::protocol::election::ELECTION_BOUND;
@@ -93,10 +93,6 @@ fn partition_sides_mark_each_other_down() {
     assert_eq!((state(&beliefs, "node1", "node2"), state(&beliefs, "node4", "node3")), ("up", "up"));
     assert!(beliefs.members.iter().filter(|row| row.state == "down").all(|row| row.phi >= 8.0));
     assert!(cluster.leader().known_to.len() == 3, "the majority's: {:?}", cluster.leader());
-    let seen = cluster.status_seen_by("node1").unwrap();
-    let told: Vec<_> = seen.iter().map(|node| (node.vitality, node.load_bytes.is_some())).collect();
-    let (up, down) = (NodeStatus::Up, NodeStatus::Down);
-    assert_eq!(told, [(up, true), (up, false), (down, false), (down, false), (down, false)]);
     cluster.heal(kvsim::api::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
     let beliefs = cluster.member_views(None).unwrap();
@@ -121,39 +117,7 @@ fn views_come_only_from_running_nodes() {
     assert_eq!(all.notes, ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]);
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
         assert_eq!(cluster.member_views(Some(node)).unwrap_err().code(), code);
-        assert_eq!(cluster.status_seen_by(node).unwrap_err().code(), code);
     }
-}
-
-#[test]
-fn suspect_has_unknown_status() {
-    let mut cluster = settled(5);
-    cluster.kill("node5").unwrap();
-    let suspected =
-        |cluster: &Cluster| state(&cluster.member_views(Some("node1")).unwrap(), "node5", "node1") == "suspect";
-    while !suspected(&cluster) {
-        cluster.advance(Time(50_000));
-    }
-    assert_eq!(cluster.status_seen_by("node1").unwrap()[4].vitality, NodeStatus::Unknown);
-    assert_eq!(cluster.status()[4].vitality, NodeStatus::Down, "as it is");
-}
-
-/// A node reports ownership by its own topology, which may be older than the current one.
-#[test]
-fn status_uses_observers_topology() {
-    let mut cluster = settled(6);
-    cluster.start_add_node("node6", 1.0).unwrap();
-    let phase = |cluster: &Cluster, observer: &str| {
-        let status = cluster.status_seen_by(observer).unwrap();
-        status.iter().find(|node| node.id == "node6").map(|node| node.phase)
-    };
-    assert_eq!(phase(&cluster, "node4"), None, "it was not told yet");
-    while phase(&cluster, "node4").is_none() {
-        assert!(cluster.step());
-    }
-    assert_eq!(phase(&cluster, "node4"), Some('J'));
-    cluster.advance(Time::SECOND);
-    assert_eq!(phase(&cluster, "node4"), Some('N'));
 }
 
 #[test]
@@ -164,7 +128,6 @@ fn view_queries_have_no_side_effects() {
     let before = (cluster.event_hash(), cluster.now());
     cluster.leader();
     cluster.member_views(None).unwrap();
-    cluster.status_seen_by("node1").unwrap();
     assert_eq!((cluster.event_hash(), cluster.now()), before);
 }
 

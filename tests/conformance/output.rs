@@ -1,7 +1,7 @@
 //! Runs one script on a simulated cluster and on a live cluster of four nodes, and compares the results.
 //!
-//! What is different by nature is not compared: versions and times, who answered first, what a log or a cache holds, and
-//! the epochs that joins have taken.
+//! What is different by nature is not compared: versions and times, who answered first, what a log or a cache holds,
+//! host IDs, and the epochs that joins have taken.
 
 #![cfg(unix)]
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
@@ -15,7 +15,7 @@ use crate::processes::world::World;
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/script.kv");
 
 /// Fields that are not compared, wherever they stand.
-const APART: [&str; 17] = [
+const APART: [&str; 18] = [
     "acks",
     "version",
     "virtual_us",
@@ -33,6 +33,7 @@ const APART: [&str; 17] = [
     "heard",
     "term",
     "as_seen_by",
+    "host_id",
 ];
 
 #[test]

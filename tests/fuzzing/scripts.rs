@@ -176,7 +176,7 @@ const FORMS: &[&str] = &[
     "advance WAIT", "advance WAIT", "advance WAIT", "step COUNT", "step", "back", "back COUNT", "goto WAIT",
     "clients CLIENTS --for WAIT", "clients CLIENTS --for WAIT --mix 9/1 --consistency LEVEL", "consistency LEVEL",
     "clear --data --yes", "clear --data", "clear", "keys", "keys NODE", "count", "where KEY", "nodes", "show", "stats",
-    "status", "status --as NODE", "members", "members --as NODE", "leader", "ring", "ring --tokens", "metrics",
+    "members", "members --as NODE", "leader", "ring", "ring --tokens", "metrics",
     "events COUNT", "events --kind KIND --node NODE", "clock", "check", "history", "help", "help COMMAND",
     "NONSENSE", "NONSENSE NONSENSE", "COMMAND KEY NONSENSE", "put KEY VALUE NONSENSE",
 ];

@@ -285,18 +285,18 @@ fn admin_commands_work_on_live_cluster() {
     let answers = json(&nodes, &commands, &[]);
     assert!(answers[0]["keys"] == 3 && answers[0]["took_us"].is_u64() && answers[1]["keys"] == 3, "{answers:?}");
     assert_eq!(std::fs::read_to_string(folder.path().join("out.tsv")).unwrap(), "a\t1\nb\t2\nc\t3\n");
-    let looks =
-        format!("stats; status; status --as {0}; ring --tokens; metrics; members --as {0}; leader; repair", labels[0]);
+    let looks = format!("stats; nodes; ring --tokens; metrics; members --as {0}; leader; repair", labels[0]);
     let answers = json(&nodes, &looks, &[]);
-    assert_eq!(answers.len(), 8, "{answers:?}");
+    assert_eq!(answers.len(), 7, "{answers:?}");
     assert!(answers[0]["keys"] == 3 && answers[0]["nodes"][2]["id"] == *labels[2], "{}", answers[0]);
-    assert!(answers[1]["nodes"][0]["status"] == "up" && answers[2]["as_seen_by"] == *labels[0], "{}", answers[2]);
-    assert_eq!(answers[1]["nodes"][0]["host_id"], answers[2]["nodes"][0]["host_id"]);
-    assert_eq!(answers[3]["tokens"].as_array().unwrap().len(), 3 * 128);
-    assert!(answers[4]["nodes"][0]["operations"]["ok"].is_u64(), "{}", answers[4]);
-    assert_eq!(answers[5]["members"].as_array().unwrap().len(), 3, "{}", answers[5]);
-    assert_eq!(answers[6]["voters"].as_array().unwrap().len(), 3, "{}", answers[6]);
-    assert!(answers[7]["repaired"] == 0 && answers[7]["digests"].is_u64(), "{}", answers[7]);
+    let listed = &answers[1]["nodes"];
+    assert!(listed[0]["state"] == "up" && listed[0]["owns"].as_f64().unwrap() > 0.999, "{listed}");
+    assert_ne!(listed[0]["host_id"], listed[1]["host_id"]);
+    assert_eq!(answers[2]["tokens"].as_array().unwrap().len(), 3 * 128);
+    assert!(answers[3]["nodes"][0]["operations"]["ok"].is_u64(), "{}", answers[3]);
+    assert_eq!(answers[4]["members"].as_array().unwrap().len(), 3, "{}", answers[4]);
+    assert_eq!(answers[5]["voters"].as_array().unwrap().len(), 3, "{}", answers[5]);
+    assert!(answers[6]["repaired"] == 0 && answers[6]["digests"].is_u64(), "{}", answers[6]);
     let removed = &json(&nodes, &format!("removenode {}", labels[2]), &[])[0];
     assert!(removed["ok"] == true && removed["nodes"][0] == *labels[2], "{removed}");
     assert!(removed["tokens"] == 128 && removed["took_us"].is_u64() && removed["lost_keys"].is_null(), "{removed}");

@@ -210,7 +210,7 @@ impl fmt::Display for Fault {
 }
 
 impl KillStage {
-    /// Returns the words for the trace and for `status`.
+    /// Returns the words for the trace and for `nodes`.
     pub(crate) fn description(self) -> &'static str {
         ["dies at fencing", "dies at copying", "dies at reading", "dies at retiring", "dies at settled"][self as usize]
     }

@@ -122,23 +122,15 @@ impl World {
             return "recovering";
         }
 
-        match phase(&self.topology, id) {
-            'N' => "up",
-            // A retiring node is no member any more, so its phase looks like that of a joiner.
-            'J' if !host.is_retiring => "joining",
-            _ => "leaving",
+        let record = self.topology.record();
+        let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
+        if !is_in(&record.members) {
+            // A retiring node is no member any more, so it looks like a joiner.
+            return if host.is_retiring { "leaving" } else { "joining" };
         }
-    }
-}
-
-/// Returns a node's part in the change that the topology names: `N`ormal, `J`oining or `L`eaving.
-pub(crate) fn phase(topology: &Topology, id: NodeId) -> char {
-    let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
-    if !is_in(&topology.record().members) {
-        return 'J';
-    }
-    match &topology.record().change {
-        Some((_, next)) if !is_in(next) => 'L',
-        _ => 'N',
+        match &record.change {
+            Some((_, next)) if !is_in(next) => "leaving",
+            _ => "up",
+        }
     }
 }

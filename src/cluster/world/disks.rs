@@ -24,7 +24,7 @@ pub(crate) struct ClusterDir {
 }
 
 impl ClusterConfig {
-    /// Returns the host id that `status` shows. It leaves out the random id of a real directory, because the same seed
+    /// Returns the host id that `nodes` shows. It leaves out the random id of a real directory, because the same seed
     /// must print the same bytes.
     pub(crate) fn host_id(&self, label: &str) -> u64 {
         log_identity(uid_of_seed(self.seed), label).uid

@@ -66,8 +66,6 @@ pub enum Command {
     ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
     /// `stats`
     Stats,
-    /// `status [--as NODE]`
-    Status { seen_by: Option<String> },
     /// `members [--as NODE]`
     Members { seen_by: Option<String> },
     /// `leader`
@@ -212,7 +210,6 @@ impl Command {
             Command::AddNode { via: node, .. }
             | Command::Keys { node }
             | Command::Events { node, .. }
-            | Command::Status { seen_by: node }
             | Command::Members { seen_by: node } => node.iter_mut().collect(),
             _ => Vec::new(),
         }

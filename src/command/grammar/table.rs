@@ -154,7 +154,9 @@ pub static SPECS: &[Spec] = &[
         .summary("Runs a put, a get or an incr, and shows every message: when it was sent, and when it arrived. For a commit it shows the phases, and with --verbose the messages.")
         .example("explain put apple 1")
         .build(build_explain),
-    command(Look, "nodes", "show which nodes are up", &[]).summary("Lists the nodes and their state.").build(|_| Ok(Command::Nodes)),
+    command(Look, "nodes", "show which nodes are up", &[])
+        .summary("Lists the nodes: their state and faults, their virtual nodes, the share of the ring that each stores, and their host IDs.")
+        .build(|_| Ok(Command::Nodes)),
     command(Look, "show", "show where the data is", &[optional("NODE|KEY", ArgKind::NodeOrKey)])
         .flags(&[switch("--key", "the argument is a key, even if a node has that name"), VERBOSE])
         .summary("Draws a bar for each node, with the copies of keys that it holds. With a node, lists its keys. With a key, shows what each replica holds; unlike get, this repairs nothing.")
@@ -185,10 +187,6 @@ pub static SPECS: &[Spec] = &[
             let verbose = args.has(VERBOSE.name);
             Ok(Command::Ring { key: args.optional_bytes(), tokens, verbose })
         }),
-    command(Look, "status", "list the nodes as Cassandra's nodetool does", &[])
-        .flags(&[AS])
-        .summary("Shows the nodes as Cassandra's nodetool does: up or down, log size, tokens, share of the ring.")
-        .build(|args| Ok(Command::Status { seen_by: args.flag_text("--as") })),
     command(Look, "members", "show what the nodes believe of each other", &[])
         .flags(&[AS])
         .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")

@@ -110,10 +110,6 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
             "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
-        Response::Status { nodes, seen_by, change } => {
-            let nodes = json!({ "nodes": list(nodes, node_status) });
-            merge([optional("ring_change", change), optional("as_seen_by", seen_by), nodes])
-        }
         Response::Members(report) => json!({ "members": list(&report.members, member_view) }),
         Response::Leader(report) => leader(report),
         Response::Ring { ring: report, tokens, .. } => ring(report, *tokens),
@@ -377,8 +373,11 @@ fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base:
     merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
 }
 
-fn node_state(node: &NodeReport) -> Value {
-    json!({ "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults(&node.faults) })
+fn node_state(StatusReport { node, owns, host_id }: &StatusReport) -> Value {
+    json!({
+        "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults(&node.faults),
+        "owns": owns, "host_id": hex(*host_id),
+    })
 }
 
 /// A node that is down cannot be asked, so its own figures are null and not 0.
@@ -390,14 +389,6 @@ fn node_figures(node: &NodeReport) -> Value {
         }
     }
     figures
-}
-
-fn node_status(node: &StatusReport) -> Value {
-    json!({
-        "id": node.id, "status": node.vitality.name(), "state": node.phase,
-        "load_bytes": node.load_bytes, "tokens": node.tokens, "owns": node.owns, "host_id": hex(node.host_id),
-        "recovering": node.is_recovering, "faults": faults(&node.faults),
-    })
 }
 
 fn member_view(view: &MemberViewReport) -> Value {

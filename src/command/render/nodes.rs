@@ -1,12 +1,16 @@
-//! `nodes`, `stats` and `status`: tables with a row for each node.
+//! `nodes` and `stats`: tables with a row for each node.
 
 use super::{TextWriter, TimeBase};
-use crate::api::{ChangeUnderWay, Fault, NodeReport, NodeStatus, OperationCounts, StatsReport, StatusReport};
-use crate::command::numbers::{bytes, counted, grouped, share};
+use crate::api::{ChangeUnderWay, Fault, NodeReport, OperationCounts, StatsReport, StatusReport};
+use crate::command::numbers::{bytes, counted, grouped, percent, share};
 
-pub(super) fn nodes(out: &mut TextWriter, nodes: &[NodeReport], change: Option<&ChangeUnderWay>) {
-    let rows = nodes.iter().map(|node| [node.id.clone(), state(node), grouped(node.tokens.into())]);
-    out.table(["node", "state", "virtual nodes"], 2, rows);
+pub(super) fn nodes(out: &mut TextWriter, nodes: &[StatusReport], change: Option<&ChangeUnderWay>) {
+    let rows = nodes.iter().map(|StatusReport { node, owns, host_id }| {
+        [node.id.clone(), state(node), grouped(node.tokens.into()), percent(*owns), format!("{host_id:016x}")]
+    });
+    // A state with faults is wide, so a narrow window may have room for only one more column.
+    out.table_keeping(3, ["node", "state", "virtual nodes", "owns", "host ID"], 2, rows);
+    out.dim("owns: the share of the ring for which the node is a replica");
     running_change(out, change);
 }
 
@@ -65,44 +69,4 @@ fn operations(OperationCounts { issued, ok, failed, indeterminate, in_flight }: 
 pub(super) fn state(node: &NodeReport) -> String {
     let faults: Vec<String> = node.faults.iter().map(Fault::short).filter(|fault| fault != node.state).collect();
     if faults.is_empty() { node.state.to_owned() } else { format!("{} ({})", node.state, faults.join(", ")) }
-}
-
-/// Shows the nodes as Cassandra's `nodetool status` does, without data centers.
-pub(super) fn status(
-    out: &mut TextWriter,
-    nodes: &[StatusReport],
-    seen_by: Option<&str>,
-    change: Option<&ChangeUnderWay>,
-) {
-    if let Some(node) = seen_by {
-        out.line(&format!("as {node} sees it"));
-    }
-    out.line(if seen_by.is_some() { "Status=Up/Down/?unknown" } else { "Status=Up/Down" });
-    out.line("|/ State=Normal/Leaving/Joining/Moving");
-
-    let rows = nodes.iter().map(|node| {
-        let letter = match node.vitality {
-            NodeStatus::Up => 'U',
-            NodeStatus::Down => 'D',
-            NodeStatus::Unknown => '?',
-        };
-        let load = node.load_bytes.map_or("?".to_owned(), bytes);
-        let tokens = grouped(node.tokens.into());
-        let owns = format!("{:.1}%", node.owns * 100.0);
-        let host_id = format!("{:016x}", node.host_id);
-        [format!("{letter}{}", node.phase), node.id.clone(), load, tokens, owns, host_id]
-    });
-    out.table(["--", "Node", "Load", "Tokens", "Owns (effective)", "Host ID"], 2, rows);
-
-    for node in nodes {
-        let mut problems: Vec<String> = Vec::new();
-        if node.is_recovering {
-            problems.push("recovering, answers no reads yet".to_owned());
-        }
-        problems.extend(node.faults.iter().map(Fault::short));
-        if !problems.is_empty() {
-            out.line(&format!("{}: {}", node.id, problems.join(", ")));
-        }
-    }
-    running_change(out, change);
 }

@@ -73,7 +73,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     }
     let hidden = ring.owners.len() - rows.len();
     if hidden > 0 {
-        out.dim(&format!("and {}; status lists all", counted(hidden as u64, "more node")));
+        out.dim(&format!("and {}; nodes lists all", counted(hidden as u64, "more node")));
     }
 
     if window.is_some() {

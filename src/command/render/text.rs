@@ -69,7 +69,6 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
         Response::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
-        Response::Status { nodes, seen_by, change } => nodes::status(out, nodes, seen_by.as_deref(), change.as_ref()),
         Response::Leader(report) => membership::leader(out, report),
         Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
         Response::Metrics(report) => metrics::metrics(out, report),
@@ -149,7 +148,6 @@ fn lists_no_nodes(response: &Response) -> bool {
     match response {
         Response::Nodes { nodes, .. } => nodes.is_empty(),
         Response::Show(stats) | Response::Stats(stats) => stats.nodes.is_empty(),
-        Response::Status { nodes, .. } => nodes.is_empty(),
         Response::Ring { ring, .. } => ring.owners.is_empty(),
         Response::Leader(report) => report.voters.is_empty(),
         _ => false,

@@ -136,10 +136,21 @@ impl TextWriter {
         labels: usize,
         rows: impl IntoIterator<Item = [String; N]>,
     ) {
+        self.table_keeping(MIN_COLUMNS, header, labels, rows);
+    }
+
+    /// Adds a [table](TextWriter::table) that keeps `min_columns` in the narrowest window.
+    pub(super) fn table_keeping<const N: usize>(
+        &mut self,
+        min_columns: usize,
+        header: [&str; N],
+        labels: usize,
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) {
         let rows: Vec<[String; N]> = std::iter::once(header.map(str::to_owned)).chain(rows).collect();
         let mut widths: Vec<usize> = (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
         let total = |widths: &[usize]| widths.iter().sum::<usize>() + 2 * (widths.len() - 1);
-        while self.style.terminal && widths.len() > MIN_COLUMNS && total(&widths) > self.style.width {
+        while self.style.terminal && widths.len() > min_columns && total(&widths) > self.style.width {
             widths.pop();
         }
 
@@ -179,5 +190,5 @@ pub fn with_prefix(prefix: &str, text: &str) -> String {
 
 /// The width of an ordinary terminal, in columns.
 pub(super) const TEXT_WIDTH: usize = 80;
-/// The number of columns that a table keeps in the narrowest window.
+/// The number of columns that most tables keep in the narrowest window.
 const MIN_COLUMNS: usize = 4;

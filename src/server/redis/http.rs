@@ -59,7 +59,7 @@ impl Service for LoopHandle {
 
     async fn view(&self, view: StatusView) -> Result<Json, Error> {
         match view {
-            StatusView::Status => self.execute("status").await,
+            StatusView::Status => self.execute("nodes").await,
             StatusView::Ring => self.execute("ring").await,
             StatusView::Members => self.execute("members").await,
         }

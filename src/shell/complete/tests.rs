@@ -46,7 +46,7 @@ fn flags_and_flag_values_complete() {
     assert_eq!(offered("put --consistency quorum ap"), ["apple"], "a flag's value is no argument");
     assert_eq!(offered("removenode n --f"), ["--force"]);
     assert_eq!(offered("members --as n"), ["node1", "Node3"]);
-    assert_eq!(offered("status --as n"), ["node1", "Node3"]);
+    assert_eq!(offered("members --as n"), ["node1", "Node3"]);
     assert_eq!(offered("events --kind el"), ["elect"]);
 }
 

@@ -45,9 +45,7 @@ fn alternative(command: &Command) -> &'static str {
         Command::Kill { .. } | Command::Restart { .. } | Command::Fault(_) => {
             "start kvsim serve without --fast to inject faults"
         }
-        Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
-            "use status or nodes, or kvsim serve --realtime for gossip and elections"
-        }
+        Command::Members { .. } | Command::Leader => "use nodes, or kvsim serve --realtime for gossip and elections",
         Command::Advance { .. }
         | Command::Step { .. }
         | Command::Clock

@@ -72,11 +72,10 @@ fn key_commands_use_prompt_output() {
 #[test]
 fn node_and_stats_commands_render() {
     let store = store();
-    assert_says(&store, "nodes", &["node   state  virtual nodes\nnode1  up", "node5  up                16"]);
+    assert_says(&store, "nodes", &["node   state  virtual nodes", "node5  up                16"]);
     assert_says(&store, "show", &["node1  █", "40 keys, stored as 120 copies"]);
     let stats = say(&store, "stats");
     assert!(stats.contains("40 keys, 120 copies; ") && !stats.contains("operations"), "{stats}");
-    assert_says(&store, "status", &["UN", "node5"]);
     assert_says(&store, "ring", &["node1"]);
 }
 
@@ -198,5 +197,5 @@ fn every_command_runs_or_is_rejected() {
         }
     }
     assert!(refused.is_empty(), "there is no such command: {refused:?}");
-    assert_says(&store(), "status --as node1", &["KV-E143 status is not available"]);
+    assert_says(&store(), "members --as node1", &["KV-E143 members is not available"]);
 }
