@@ -103,7 +103,7 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
     let words = typed.iter().skip(1).skip_while(|word| **word != *unknown);
-    let line = words.map(|word| escape::word(word.as_encoded_bytes())).collect::<Vec<_>>().join(" ");
+    let line = words.map(prompt_word).collect::<Vec<_>>().join(" ");
 
     let hint = if grammar::find(&unknown).is_some() {
         format!("type it at the prompt, or: kvsim -c '{line}'")
@@ -115,6 +115,15 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
         return error;
     };
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
+}
+
+/// Returns an argument as the prompt takes it. A flag stays bare: in quotes, the prompt would take it for a value.
+fn prompt_word(word: &OsString) -> String {
+    let bytes = word.as_encoded_bytes();
+    match bytes.strip_prefix(b"--") {
+        Some(flag) if flag.first().is_some_and(u8::is_ascii_alphabetic) => format!("--{}", escape::word(flag)),
+        _ => escape::word(bytes),
+    }
 }
 
 /// A distributed key-value store for learning: use it, break it, rewind it.

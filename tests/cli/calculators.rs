@@ -96,9 +96,11 @@ fn plan_is_saved_with_its_plot() {
 
 #[test]
 fn plan_as_subcommand_points_to_the_prompt() {
-    let output = program("plan addnode node4", Path::new("."));
+    let output = program("plan addnode --bandwidth 1KB/s", Path::new("."));
     assert_eq!(output.status.code(), Some(2));
-    assert!(text(&output.stderr).contains("hint: type it at the prompt, or: kvsim -c 'plan addnode node4'"));
+    assert!(
+        text(&output.stderr).contains("hint: type it at the prompt, or: kvsim -c 'plan addnode --bandwidth 1KB/s'")
+    );
 }
 
 #[test]
