@@ -20,6 +20,7 @@ use clap_complete::Shell;
 
 pub use self::run::print_error;
 use self::shared::{EngineChoice, SharedFlags};
+use crate::benchmark;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{FileAccess, escape, grammar, topics};
@@ -28,7 +29,6 @@ use crate::guide;
 use crate::remote;
 use crate::server::{node, redis};
 use crate::shell::{self, OutputFormat, SessionStatus};
-use crate::tools::benchmark;
 
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {

@@ -26,7 +26,8 @@
 //! ```text
 //! cli                          arguments and exit codes
 //! shell                        the prompt, scripts, undo, the demo and the lessons
-//! server, tools                Redis, HTTP, kvsim node; benchmark, calculators
+//! benchmark, calculators       kvsim benchmark; compare, balance, and the time of a plan
+//! server                       Redis, HTTP, kvsim node
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
 //! engine                       real stores as a backend: etcd, Valkey, Redis
@@ -92,6 +93,10 @@ pub mod internals;
 pub mod ring;
 
 #[cfg(feature = "cli")]
+mod benchmark;
+#[cfg(feature = "cli")]
+mod calculators;
+#[cfg(feature = "cli")]
 mod cli;
 #[cfg(feature = "cli")]
 #[allow(missing_docs, reason = "only `internals` exports it")]
@@ -117,9 +122,6 @@ mod server;
 mod shell;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod storage;
-#[cfg(feature = "cli")]
-#[allow(missing_docs, reason = "only `internals` exports it")]
-mod tools;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod types;
 

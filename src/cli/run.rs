@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Cli, CliCommand, command, help};
 use crate::api::{Diagnostic, ErrorCode};
+use crate::benchmark;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::engine::EngineUrl;
 use crate::guide;
 use crate::server::{node, redis};
 use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
-use crate::tools::benchmark;
 
 /// Set by Ctrl-C to stop a benchmark.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);

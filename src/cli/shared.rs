@@ -7,6 +7,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, value_parser};
 
 use crate::api::latency::Latency;
+use crate::benchmark;
 use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
@@ -15,7 +16,6 @@ use crate::engine::{EngineKind, EngineSettings};
 use crate::server::{node, redis};
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
 use crate::storage::log::SyncPolicy;
-use crate::tools::benchmark;
 use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, Time};
 
 #[derive(Args, Debug)]

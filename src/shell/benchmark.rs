@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{CtrlC, OutputFormat, Printer, check_range, demo};
+use crate::benchmark::{self, BenchError};
 use crate::cluster::{Cluster, ClusterConfig};
 use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
-use crate::tools::benchmark::{self, BenchError};
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
 ///

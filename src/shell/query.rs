@@ -1,4 +1,4 @@
-//! Runs a query of [`crate::tools::calculators`], such as `compare`, or a curve of the benchmark, as a command of the program.
+//! Runs a query of [`crate::calculators`], such as `compare`, or a curve of the benchmark, as a command of the program.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -6,12 +6,12 @@ use std::path::Path;
 use super::save::SaveTarget;
 use super::spinner::ReleaseNote;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, demo, editor};
+use crate::benchmark::{Curve, Settings};
+use crate::calculators;
 use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response};
-use crate::tools::benchmark::{Curve, Settings};
-use crate::tools::calculators;
 
 /// Answers a query from the command line, without a session.
 pub fn run_query(query: &Query, format: OutputFormat) -> Result<SessionStatus, ShellError> {

@@ -16,12 +16,12 @@ use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
 use crate::api::{Backend, Error, OpenTransactions};
+use crate::calculators;
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
-use crate::tools::calculators;
 use crate::types::Key;
 use crate::types::clock::time::MonotonicClock;
 

@@ -1,4 +1,4 @@
-//! The arguments of a command that [`crate::tools::calculators`] answers.
+//! The arguments of a command that [`crate::calculators`] answers.
 
 use std::ops::RangeInclusive;
 

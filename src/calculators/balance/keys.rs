@@ -8,9 +8,9 @@ use std::sync::{Mutex, PoisonError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::hashing::KeyLocator;
+use crate::calculators::layout::normalized;
+use crate::calculators::{Pool, QueryContext};
 use crate::command::{CommandError, bulk, escape, units};
-use crate::tools::calculators::layout::normalized;
-use crate::tools::calculators::{Pool, QueryContext};
 use crate::types::MAX_VALUE_CAP;
 
 /// The keys to count.

@@ -1,8 +1,8 @@
 use std::sync::atomic::AtomicBool;
 
 use super::*;
-use crate::tools::benchmark::tests::settings;
-use crate::tools::benchmark::{Settings, Workload};
+use crate::benchmark::tests::settings;
+use crate::benchmark::{Settings, Workload};
 
 /// Counts, and fails every `nth` call.
 struct Counter {

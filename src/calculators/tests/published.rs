@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::calculators::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
+use crate::calculators::distribution::Distribution;
+use crate::calculators::layout::NodeLayout;
+use crate::calculators::staleness::{Prediction, ReadStrategy, StalenessModel};
+use crate::calculators::testing::with_seed;
 use crate::cluster::delays::Delays;
 use crate::command::latency;
-use crate::tools::calculators::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
-use crate::tools::calculators::distribution::Distribution;
-use crate::tools::calculators::layout::NodeLayout;
-use crate::tools::calculators::staleness::{Prediction, ReadStrategy, StalenessModel};
-use crate::tools::calculators::testing::with_seed;
 
 #[test]
 fn small_samples_match_published_figures() {

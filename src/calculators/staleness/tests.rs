@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use crate::api::{ClientsOptions, Load};
+use crate::calculators::testing::{ask, ask_about, ask_json, numbers};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::latency;
-use crate::tools::calculators::testing::{ask, ask_about, ask_json, numbers};
 use crate::types::{Level, Time};
 
 fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {

@@ -71,7 +71,7 @@ const BAR_DELAY: Duration = Duration::from_millis(200);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::calculators::testing::with_context;
+    use crate::calculators::testing::with_context;
 
     #[test]
     fn interrupt_stops_the_work() {

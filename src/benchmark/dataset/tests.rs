@@ -1,5 +1,5 @@
 use super::*;
-use crate::tools::benchmark::tests::settings;
+use crate::benchmark::tests::settings;
 
 #[test]
 fn value_encodes_key_and_round() {

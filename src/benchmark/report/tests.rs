@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::tools::benchmark::tests::settings;
+use crate::benchmark::tests::settings;
 
 /// Returns the text for all workloads. Of 100 calls, 98 took 1.5 us and two took 250 us.
 fn page(style: TextStyle) -> String {

@@ -5,10 +5,10 @@
 //! tokens. With more copies the shares of neighbours depend on each other, and the rings are built.
 
 use super::hashing::KeyLocator;
+use crate::calculators::QueryContext;
+use crate::calculators::layout::{NodeLayout, normalized};
 use crate::command::CommandError;
 use crate::ring::Ring;
-use crate::tools::calculators::QueryContext;
-use crate::tools::calculators::layout::{NodeLayout, normalized};
 use crate::types::rng::{Rng, RngStreams};
 
 /// Loads in many random rings, sorted.

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::api::{Error, OpReport, RequestOptions};
+use crate::calculators::distribution::{Distribution, TimeCounter, share_range};
+use crate::calculators::staleness::{Prediction, QUANTILES, QuorumTimes, Quorums, StalenessModel, percentiles};
+use crate::calculators::testing::with_context;
 use crate::cluster::delays::Delays;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::ring::{Member, Ring};
-use crate::tools::calculators::distribution::{Distribution, TimeCounter, share_range};
-use crate::tools::calculators::staleness::{Prediction, QUANTILES, QuorumTimes, Quorums, StalenessModel, percentiles};
-use crate::tools::calculators::testing::with_context;
 use crate::types::rng::RngStreams;
 use crate::types::{Key, Level, Levels, NodeId, Time};
 

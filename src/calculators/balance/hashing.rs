@@ -6,8 +6,8 @@ use std::hint::black_box;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use crate::calculators::layout::{NodeLayout, normalized, width};
 use crate::ring::Ring;
-use crate::tools::calculators::layout::{NodeLayout, normalized, width};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
 use crate::types::{Time, Token};

@@ -1,8 +1,8 @@
 use crate::api::{RequestOptions, RingChangeReport};
+use crate::calculators::answer;
+use crate::calculators::testing::*;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
-use crate::tools::calculators::answer;
-use crate::tools::calculators::testing::*;
 
 /// Compares the row of the session's 8 virtual nodes with a report of the cluster.
 #[track_caller]

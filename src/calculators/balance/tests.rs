@@ -1,7 +1,7 @@
 use super::*;
+use crate::calculators::layout::normalized;
+use crate::calculators::testing::{ask, *};
 use crate::ring::naive::NaiveRing;
-use crate::tools::calculators::layout::normalized;
-use crate::tools::calculators::testing::{ask, *};
 use crate::types::Key;
 use crate::types::rng::Rng;
 

@@ -1,4 +1,4 @@
-use crate::tools::calculators::testing::{ask, ask_json, assert_refused};
+use crate::calculators::testing::{ask, ask_json, assert_refused};
 
 /// One replica answers in 2 ms, all others in 152 ms. They have a write 73 ms after the first has acknowledged it.
 const WAN: &str = "compare --reads all --preset wan --delays 'w=1 a=1 r=1 s=1' --trials 2k --replicas 1,2,3";
