@@ -18,18 +18,21 @@
 //! | `admin/`, `change.rs`, `faults.rs` | the operator |
 //!
 //! [`Cluster`] owns these parts, and `dispatch.rs` passes each event between them. `observers.rs` joins the world to its
-//! readers; `checking.rs` and `recording.rs` have the commands that ask these.
+//! readers; `checking.rs` and `recording.rs` have the commands that ask these. Tests may add one reader from outside
+//! the crate, which sees the world through `view.rs`; `rig.rs` has their commands.
 //!
 //! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
 //! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
 //!
 //! Tests: `tests/cluster/` drives the public API, one file per topic. The golden scripts of
 //! `tests/cli/scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
-//! checkers. Campaigns (`tests/campaign`) run all of it under random faults.
+//! checkers. Campaigns (`tests/campaign`) run all of it under random faults, while the watcher (`tests/watcher`) checks
+//! every event.
 
 mod admin;
 mod backend;
 mod change;
+#[allow(missing_docs, reason = "only `internals` exports it")]
 pub(crate) mod check;
 mod checking;
 mod data_dir;
@@ -39,14 +42,16 @@ mod history;
 mod inspect;
 mod lifecycle;
 mod membership_view;
-mod observers;
+pub(crate) mod observers;
 pub(crate) mod record;
 mod recording;
 mod requests;
 pub(crate) mod rig;
 mod serving;
+pub(crate) mod view;
 mod workload;
-mod world;
+#[allow(missing_docs, reason = "only `internals` exports it")]
+pub(crate) mod world;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
@@ -63,11 +68,10 @@ use crate::api::{ClusterSettings, Error, OpReport, OpenReport, ResendOptions};
 use crate::node::NodeOutput;
 use crate::protocol::hints::HintOptions;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, NodeId, Time};
+use crate::types::{Levels, Time};
 
 pub use crate::api::workload::MAX_CLIENTS;
 pub use admin::job::AdminJob;
-pub use check::probes::Probe;
 pub(crate) use record::explain::EVENT_KINDS;
 pub use requests::MAX_IN_FLIGHT;
 pub use world::capacity::{Capacity, ServiceTime};
@@ -82,9 +86,6 @@ pub use crate::protocol::membership::MembershipOptions;
 pub use crate::storage::directory::LockedDir;
 pub use crate::storage::disk::{Disk, DiskFile};
 pub use crate::types::Limits;
-
-/// Stands for the operator where a node id is needed. No node has this id.
-const OPERATOR: NodeId = NodeId(u32::MAX);
 
 /// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
 #[derive(Clone, Debug)]

@@ -42,7 +42,23 @@ pub mod remote {
 #[cfg(feature = "cli")]
 pub mod rig {
     pub use crate::api::recording::RecordedEvent;
-    pub use crate::cluster::rig::{Rig, WorldView, violation};
+    pub use crate::cluster::check::ack_history::{AckHistory, UnsyncedLoss};
+    pub use crate::cluster::check::disks::written_promises;
+    pub use crate::cluster::check::rules::election::{VoterPromises, check_elected};
+    pub use crate::cluster::check::rules::membership::{GroundTruth, MemberBelief, MembershipChecker};
+    pub use crate::cluster::check::rules::moves::wrong_step;
+    pub use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
+    pub use crate::cluster::check::rules::{
+        Finding, Holds, asked, is_majority, needed, sentence, shortfall, shown, shown_version, violation,
+    };
+    pub use crate::cluster::check::truth::{believed, is_removed, promises_in_memory};
+    pub use crate::cluster::observers::Observer;
+    pub use crate::cluster::rig::Rig;
+    pub use crate::cluster::view::WorldView;
+    pub use crate::cluster::world::clients::PendingClient;
+    pub use crate::cluster::world::event::SimEvent;
+    pub use crate::cluster::world::host::HostProcess;
+    pub use crate::cluster::world::observation::{ChangeKind, Crash, Observation};
 }
 
 #[cfg(feature = "cli")]

@@ -1,9 +1,9 @@
 //! `cargo simulate`: whole clusters under random faults, seed by seed, with every invariant checked.
 //!
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
-//! is [played](seed_run) on a [`Cluster`] whose watcher checks every event. Then the faults end, and the cluster has to
-//! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
-//! also checked for [linearizability](kvsim::internals::history::zones).
+//! is [played](seed_run) on a [`Cluster`] whose [watcher](crate::watcher) checks every event. Then the faults end, and the
+//! cluster has to recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without
+//! deletes are also checked for [linearizability](kvsim::internals::history::zones).
 //!
 //! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!

@@ -37,6 +37,8 @@ use kvsim::api::RequestOptions;
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::types::Level;
 
+use crate::watcher::Watch;
+
 /// A cluster in memory with node1 to nodeN. Every event is judged.
 fn cluster_of(nodes: u32, config: ClusterConfig) -> Cluster {
     cluster_on(nodes, config, Backing::Memory)

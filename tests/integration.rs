@@ -18,3 +18,5 @@ mod fuzz_smoke;
 pub mod fuzzing;
 mod processes;
 mod redis;
+#[cfg(feature = "cli")]
+mod watcher;

@@ -26,6 +26,7 @@ use crate::campaign::seed_run::{SeedOutcome, play};
 mod campaign;
 #[path = "planted/scenarios.rs"]
 mod scenarios;
+mod watcher;
 
 /// How a bug is looked for.
 #[derive(Clone, Copy)]

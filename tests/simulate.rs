@@ -5,6 +5,7 @@
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
 
 mod campaign;
+mod watcher;
 
 use std::io::{self, Write};
 use std::path::PathBuf;

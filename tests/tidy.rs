@@ -33,11 +33,12 @@ const FORBIDDEN: &[(&[&str], &str, &str)] = &[
     (&["storage"], "crate::ring", "a disk knows ranges of tokens, not their owners"),
     (&["server/node"], "crate::cluster", "a live node does not depend on the simulator"),
     (CLUSTER_PARTS, "impl Cluster {", "a part of the cluster would reach the other parts through it"),
+    (&["cluster/world.rs"], "pub struct World ", "the watcher reads it through `WorldView`, and so cannot change it"),
     (CLOCKLESS, "types::clock", "time and randomness are arguments here, or runs do not repeat"),
     (THREADED, "std::sync", "take it from `types::sync`, or shuttle does not see it"),
     (THREADED, "std::thread", "take it from `types::sync`, or shuttle does not see it"),
 ];
-const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/"];
+const CLUSTER_PARTS: &[&str] = &["cluster/world", "cluster/check/", "cluster/record/", "cluster/view.rs"];
 const CLOCKLESS: &[&str] = &["page", "command", "cluster", "history", "api", "node", "protocol", "storage", "ring"];
 const THREADED: &[&str] = &["embedded", "node", "storage", "types/clock"];
 

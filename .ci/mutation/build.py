@@ -17,7 +17,7 @@ COPY = FOLDER / "copy"
 DROPPED = FOLDER / "dropped"
 SOURCES = ["Cargo.*", "README.md", "benches/**/*", "examples/**/*", "src/**/*", "tests/**/*"]
 # The modules that tests/planted.rs shares with tests/integration.rs, which runs their unit tests.
-RIG = ("tests/campaign",)
+RIG = ("tests/campaign", "tests/watcher")
 # The tests of `protocol::ring_change` need replicas, and those of the library's calls need only its public items. So they
 # lie in tests/. In the copy they are unit tests.
 LIBRARY_END = """

@@ -53,7 +53,7 @@ pub(crate) struct Workload {
 
 /// A request that has not ended.
 #[derive(Debug)]
-pub(crate) struct WorkloadRequest {
+pub struct WorkloadRequest {
     key: u64,
     is_write: bool,
     /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.

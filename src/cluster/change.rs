@@ -297,7 +297,11 @@ impl Cluster {
 
     /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
     fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
-        let lost = if is_forced { self.observers.checkers.write_off(&self.world, nodes) } else { Vec::new() };
+        let mut lost = Vec::new();
+        if is_forced {
+            self.observers.observe(&self.world, Observation::WritingOff(nodes));
+            lost = self.observers.checkers.write_off(&self.world, nodes);
+        }
 
         for id in nodes {
             if let Some(host) = self.world.nodes.get_mut(id) {

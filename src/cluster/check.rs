@@ -2,46 +2,44 @@
 //!
 //! | module | checks | when |
 //! |---|---|---|
-//! | [`observe`] | nothing; it gives each observation to the others | always |
-//! | [`answers`], [`losses`] | the answers to clients; they keep the [`ack_history`] | always |
-//! | [`watcher`] | each answer, message and event | answers and frame sizes always, the rest after [`Cluster::watch`](super::Cluster::watch) |
+//! | [`observe`] | that each message fits into a frame; it gives each observation to the others | always |
+//! | [`answers`], [`losses`] | the order of writes; they keep the [`ack_history`] | always |
+//! | [`guarantees`] | each answer to a client | always |
 //! | [`state`] | the present state | on [`Cluster::check`](super::Cluster::check) |
-//! | [`convergence`] | that the cluster has recovered by itself | at the end of a campaign's seed |
 //!
-//! The [`rules`] are the invariants themselves, apart from any cluster. The [`probes`] count rare situations.
+//! The [`rules`] are the invariants themselves, apart from any cluster. [`truth`] and [`disks`] give them the facts.
+//!
+//! The checks of every message and event are too slow for the prompt. They belong to the watcher in `tests/watcher.rs`,
+//! which is an outside [`Observer`](super::observers::Observer).
 
-pub(super) mod ack_history;
+pub(crate) mod ack_history;
 mod answers;
-pub mod convergence;
-mod disks;
+pub(crate) mod disks;
+mod guarantees;
 mod losses;
 mod observe;
-pub mod probes;
-pub mod rules;
+pub(crate) mod rules;
 pub(super) mod state;
-mod watcher;
+pub(crate) mod truth;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::ack_history::{AckHistory, MAX_FINDINGS};
-use self::observe::{EventNotes, ProcessNotes};
+use self::observe::ProcessNotes;
 use self::rules::Finding;
 use self::rules::values::ValueChecker;
-use self::watcher::Watcher;
 use super::world::World;
 use crate::api::CheckReport;
 use crate::ring::topology::Topology;
-use crate::types::{Epoch, NodeId, Time};
+use crate::types::{Epoch, Key, NodeId, Time, Version};
 
 /// The memory of all checkers.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Checkers {
     /// The start and the epoch of the last repair that reached every node.
     equal_since: Option<(Time, Epoch)>,
-    /// The last time that a replica got a write from a client or a hint. Replicas may differ after that. While the
-    /// watcher is on, it keeps this time for each key instead.
-    last_put: Time,
+    pub last_puts: LastPuts,
     /// The time at which no version is ahead any more because of a clear from the future.
     clear_outlived: Time,
     /// The nodes that a forced removal has taken out of the ring, until their data is written off.
@@ -51,11 +49,43 @@ pub(in crate::cluster) struct Checkers {
     checked_ring: Option<(Arc<Topology>, CheckReport)>,
     pub values: ValueChecker,
     pub violations: ViolationLog,
-    pub watcher: Option<Box<Watcher>>,
     /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
     had_incarnations: BTreeMap<NodeId, u64>,
     processes: BTreeMap<NodeId, ProcessNotes>,
-    event: EventNotes,
+    /// The node that has received a get in the event that is being played, unless it has refused it.
+    reader: Option<NodeId>,
+}
+
+/// Tells whether a node is known to have held a version of a key, or a newer one. The checkers do not remember that.
+pub(in crate::cluster) type HasHeld<'a> = &'a dyn Fn(NodeId, &Key, Version) -> bool;
+
+/// The last times at which replicas got a write from a client or a hint. Replicas may differ after that (REP-2).
+#[derive(Debug, Default)]
+pub(in crate::cluster) struct LastPuts {
+    /// The time that counts for all keys.
+    of_any_key: Time,
+    /// If present, a write counts only for its own key. That checks more, but costs a lookup for each write.
+    by_key: Option<BTreeMap<Key, Time>>,
+}
+
+impl LastPuts {
+    /// Chooses whether the writes from now on count only for their own keys.
+    pub fn keep_by_key(&mut self, on: bool) {
+        let earlier = std::mem::replace(&mut self.by_key, on.then(BTreeMap::new));
+        self.of_any_key = earlier.into_iter().flat_map(BTreeMap::into_values).fold(self.of_any_key, Time::max);
+    }
+
+    fn on_put(&mut self, key: &Key, now: Time) {
+        match &mut self.by_key {
+            Some(by_key) => _ = by_key.insert(key.clone(), now),
+            None => self.of_any_key = now,
+        }
+    }
+
+    fn of(&self, key: &Key) -> Time {
+        let own = self.by_key.as_ref().and_then(|by_key| by_key.get(key).copied());
+        self.of_any_key.max(own.unwrap_or_default())
+    }
 }
 
 /// The first [`MAX_FINDINGS`] violations that were found as they happened, each with its time.

@@ -1,12 +1,19 @@
 //! The readers of the world's [observations](super::world::observation).
 
+use std::any::Any;
+use std::fmt::Debug;
+
 use super::check::Checkers;
+use super::check::rules::Finding;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
 use super::record::trace::Trace;
+use super::view::WorldView;
 use super::world::World;
 use super::world::observation::{Observation, Sink};
+use crate::api::CheckReport;
 use crate::api::workload::FaultLog;
+use crate::types::{Key, NodeId, Version};
 
 /// Passes each observation to all readers.
 #[derive(Debug, Default)]
@@ -18,6 +25,8 @@ pub(super) struct Observers {
     pub recorder: Option<Box<Recorder>>,
     /// Present while simulated clients run whose report has intervals.
     pub faults: Option<FaultLog>,
+    /// Present while a test or a campaign watches the cluster.
+    pub outside: Option<Box<dyn Observer>>,
 }
 
 impl Sink for Observers {
@@ -25,8 +34,13 @@ impl Sink for Observers {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn observe(&mut self, world: &World, observation: Observation) {
         self.trace.observe(world, observation);
-        self.checkers.observe(world, observation);
+        let has_held =
+            |node, key: &Key, version| self.outside.as_ref().is_some_and(|it| it.has_held(node, key, version));
+        self.checkers.observe(world, observation, &has_held);
         self.metrics.observe(world, observation);
+        if self.outside.is_some() {
+            self.tell_outside(world, observation);
+        }
         if let Observation::FaultChanged { .. }
         | Observation::Partitioned(_)
         | Observation::ProcessStarted { .. }
@@ -44,4 +58,28 @@ impl Sink for Observers {
             recorder.observe(world, observation, &self.checkers.acks);
         }
     }
+}
+
+impl Observers {
+    #[inline(never)]
+    fn tell_outside(&mut self, world: &World, observation: Observation) {
+        let Some(outside) = &mut self.outside else { return };
+        let findings = outside.observe(&WorldView::new(world, &self.checkers, &self.metrics), observation);
+        self.checkers.violations.report(world, findings);
+    }
+}
+
+/// A checker outside this crate. It must change nothing in the run.
+pub trait Observer: Any + Debug + Send {
+    /// Takes an observation that the cluster's own checkers have just seen. Returns the violations that it shows.
+    ///
+    /// The cluster keeps them with its own, so [`check`](super::Cluster::check) reports them even after the observer is gone.
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Finding>;
+
+    /// Adds its checks of the present state to the report of [`check`](super::Cluster::check).
+    fn check(&self, world: &WorldView, report: &mut CheckReport);
+
+    /// Returns true if `node` has ever held this version of `key`, or a newer one. A read may miss a version whose
+    /// holders are being removed by force (KV-3), and a dead node cannot be asked.
+    fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool;
 }

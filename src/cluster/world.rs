@@ -4,17 +4,17 @@
 //! This file has its state, and the lookups and clocks that all other files use.
 
 pub(super) mod capacity;
-pub(super) mod clients;
+pub(crate) mod clients;
 pub(super) mod control_plane;
 pub(super) mod data;
 pub(crate) mod delays;
 pub(super) mod disks;
-pub(super) mod event;
+pub(crate) mod event;
 pub(super) mod faults;
-pub(super) mod host;
+pub(crate) mod host;
 pub(super) mod lifecycle;
 pub(super) mod network;
-pub(super) mod observation;
+pub(crate) mod observation;
 pub(super) mod queue;
 #[cfg(test)]
 mod request_delays;

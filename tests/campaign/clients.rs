@@ -14,6 +14,7 @@ use kvsim::internals::types::Time;
 use super::plan::{PlanOp, PlanRequest, number_of, value_of};
 use super::transactions::TransactionClients;
 use super::updates::HotClients;
+use crate::watcher::Watch;
 
 /// The requests of a plan that were started so far.
 #[derive(Debug, Default)]

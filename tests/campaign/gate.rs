@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::cluster::Probe;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::seed_run::SeedOutcome;
+use crate::watcher::probes::Probe;
 
 /// The sums of the [outcomes](SeedOutcome) of seeds.
 #[derive(Clone, Debug, Default)]

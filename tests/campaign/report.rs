@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::cluster::{ClusterConfig, Probe};
+use kvsim::cluster::ClusterConfig;
 use kvsim::internals::command::capacity_flags::CapacityFlags;
 use kvsim::internals::command::numbers::{counted, grouped, timespan};
 use kvsim::internals::command::render::{self, TextWriter};
@@ -15,6 +15,7 @@ use super::plan::{Mechanism, PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
 use super::story::Story;
 use super::{CampaignConfig, CampaignStatus, runner::Campaign};
+use crate::watcher::probes::Probe;
 
 /// Writes the summary as text.
 pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Campaign) {

@@ -12,13 +12,15 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
 use kvsim::api::{Error, TracedMessage};
-use kvsim::cluster::{AdminJob, Backing, Cluster, Probe};
+use kvsim::cluster::{AdminJob, Backing, Cluster};
 use kvsim::internals::rig::{self, RecordedEvent, Rig};
 use kvsim::internals::storage::disk::{Disk, MemoryDisk};
 use kvsim::internals::types::{ErrorCode, Time};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
+use crate::watcher::Watch;
+use crate::watcher::probes::Probe;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]

@@ -1,5 +1,5 @@
 use kvsim::api::{DiskCorruption, MessageEnd, TracedMessage};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Probe};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::rig::Rig;
 use kvsim::internals::storage::log::SyncPolicy;
 use kvsim::internals::types::{Level, Time};
@@ -7,6 +7,7 @@ use kvsim::internals::types::{Level, Time};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
+use crate::watcher::probes::Probe;
 
 const PROFILES: [Profile; 6] =
     [Profile::Default, Profile::Network, Profile::Disk, Profile::Membership, Profile::Skew, Profile::BeyondBudget];

@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
-use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::rig::violation;
 use kvsim::internals::types::rng::Rng;
 use kvsim::internals::types::{Condition, Key, KeyChange, KeyWrite, Level, Time, Transaction, Value, parse_integer};
 
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
 use super::updates::Periods;
+use crate::watcher::Watch;
 
 /// Turns many requests of a plan into requests for registers and accounts.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {

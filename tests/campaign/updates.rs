@@ -12,11 +12,12 @@ use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions
 use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::command::numbers::counted;
 use kvsim::internals::history::{self, Action, Moment, Operation, Outcome};
-use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::rig::violation;
 use kvsim::internals::types::rng::Rng;
 use kvsim::internals::types::{Condition, KeyChange, Level, Time, Value, Version, parse_integer};
 
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
+use crate::watcher::Watch;
 
 /// Turns most requests of a plan into requests for hot keys.
 pub(super) fn add_to(plan: &mut SeedPlan, rng: &mut Rng) {

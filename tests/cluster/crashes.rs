@@ -11,6 +11,7 @@ use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};
+use crate::watcher::Watch;
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

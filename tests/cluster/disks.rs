@@ -10,6 +10,7 @@ use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
+use crate::watcher::Watch;
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

@@ -13,6 +13,7 @@ use kvsim::internals::types::{Level, Limits, Time};
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
 use crate::campaign::seed_run::{SeedOutcome, play};
+use crate::watcher::Watch;
 
 /// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
 #[track_caller]

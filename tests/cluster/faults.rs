@@ -11,6 +11,7 @@ use kvsim::internals::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{at, cluster_of, fill, small};
+use crate::watcher::Watch;
 
 fn via(node: &str, level: Level) -> RequestOptions {
     RequestOptions { via: Some(node.to_owned()), level: Some(level), ttl: None }

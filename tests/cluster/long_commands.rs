@@ -8,6 +8,7 @@ use kvsim::cluster::{Cluster, ClusterConfig, Limits};
 use kvsim::internals::command::{Command, CommandError, Milestone, Response, execute, parse, split};
 
 use super::{cluster_of, small};
+use crate::watcher::Watch;
 
 /// Three nodes with so many keys, and values of so many bytes. A page has one key.
 fn filled(keys: u32, bytes: usize) -> Cluster {

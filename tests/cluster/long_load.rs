@@ -10,6 +10,7 @@ use kvsim::internals::storage::disk::{FaultyDisk, MemoryDisk};
 use kvsim::internals::types::Time;
 
 use super::{cluster_on, small};
+use crate::watcher::Watch;
 
 /// The lines that are sent one at a time.
 const SEQUENTIAL: u64 = 10_000;

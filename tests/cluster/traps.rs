@@ -1,11 +1,13 @@
 //! Precisely timed faults: a chosen message, a rare branch, or a clock step before a sync.
 
 use kvsim::api::{HealScope, KillStage, RequestOptions};
-use kvsim::cluster::{ClusterConfig, Probe, Trap, TrapEffect};
+use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
 use kvsim::internals::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};
+use crate::watcher::Watch;
+use crate::watcher::probes::Probe;
 
 #[test]
 fn trap_fires_once_on_nth_message() {

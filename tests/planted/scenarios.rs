@@ -8,6 +8,8 @@ use kvsim::api::{DiskFault, HealScope, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::types::{Level, Time};
 
+use crate::watcher::Watch;
+
 /// Three nodes, of which each holds everything, and somebody who sees every event.
 fn three(seed: u64, sync: SyncPolicy) -> Cluster {
     let config = ClusterConfig { nodes: 3, seed, vnodes: 16, sync, ..ClusterConfig::default() };

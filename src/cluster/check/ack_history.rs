@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use super::rules::{Holds, shown, violation};
+use crate::cluster::world::World;
 use crate::protocol::operation::NodeList;
 use crate::ring::topology::Topology;
 use crate::storage::key_map::KeyMap;
@@ -28,35 +29,35 @@ pub(in crate::cluster) use lost_writes::{HiddenWrites, TimedWrite, WriteStart, l
 
 /// The history of all keys.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct AckHistory {
+pub struct AckHistory {
     keys: KeyMap<KeyHistory>,
     /// The [`hash`] of every entry that was written before the last one of its key.
     overwritten: HashSet<u64, ByToken<0>>,
     /// True if the hashes are no longer kept, which turns KV-4 off. It begins by itself after many overwrites.
-    pub forgets_entries: bool,
+    pub(in crate::cluster) forgets_entries: bool,
     holders: SharedHolders,
     /// The number of reads checked.
-    pub reads: u64,
+    pub(in crate::cluster) reads: u64,
     /// The violations of KV-4 among them.
-    pub unwritten_reads: Vec<String>,
+    pub(in crate::cluster) unwritten_reads: Vec<String>,
     /// An operator has deleted all versions up to this one.
     cleared_before: Option<Version>,
     /// The number of acknowledged writes.
-    pub writes: u64,
+    pub(in crate::cluster) writes: u64,
     power_losses: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
     /// The topology, and the versions on each node, when the node lost power. Kept until its next start.
-    pub held_at_power_loss: BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
+    pub(in crate::cluster) held_at_power_loss: BTreeMap<NodeId, (Arc<Topology>, BTreeMap<Key, Version>)>,
     /// True if the history began with data found on disk.
-    pub is_recovered: bool,
-    pub lost_to_skew: HiddenWrites,
-    pub lost_to_conflict: HiddenWrites,
+    pub(in crate::cluster) is_recovered: bool,
+    pub(in crate::cluster) lost_to_skew: HiddenWrites,
+    pub(in crate::cluster) lost_to_conflict: HiddenWrites,
     /// The number of keys at which deleted keys are forgotten; `None` unless memory is limited.
     sweeps_at: Option<usize>,
 }
 
 /// The effect of a power loss on one key: `node` had the version `had` before, and only `kept` after it.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cluster) struct UnsyncedLoss {
+pub struct UnsyncedLoss {
     pub node: NodeId,
     pub had: Version,
     pub kept: Version,
@@ -70,9 +71,9 @@ pub(in crate::cluster) struct UnsyncedLoss {
 
 /// The history of one key.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct KeyHistory {
+pub struct KeyHistory {
     /// The newest acknowledged write.
-    pub acked: Option<AckedWrite>,
+    pub(in crate::cluster) acked: Option<AckedWrite>,
     /// The [`hash`] of the last entry that was written, or 0.
     last_written: u64,
     /// `None` for most keys.
@@ -96,7 +97,7 @@ struct SpecialWrites {
 
 /// A write that was acknowledged to its client.
 #[derive(Clone, Debug)]
-pub(in crate::cluster) struct AckedWrite {
+pub struct AckedWrite {
     pub version: Version,
     pub is_tombstone: bool,
     expires: Option<Time>,
@@ -155,7 +156,7 @@ impl SharedHolders {
 }
 
 impl AckedWrite {
-    pub fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
+    pub(in crate::cluster) fn new(entry: &Entry, confirmed: NodeList, targets: NodeList) -> AckedWrite {
         let TimedWrite { version, hash, value, began, acknowledged } = TimedWrite::new(entry);
         AckedWrite {
             version,
@@ -185,7 +186,7 @@ impl AckedWrite {
     /// Returns how many of the present `replicas` must hold the write. `keeps` is false for a node that has lost it.
     ///
     /// If all targets confirmed and keep it, every replica must. Otherwise only those that confirmed it and stayed owners.
-    pub fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
+    pub(in crate::cluster) fn copies_due(&self, replicas: &Replicas, keeps: impl Holds) -> usize {
         let Holders { confirmed, targets, former_owners } = &*self.holders;
         let was_everywhere = targets.as_slice().iter().all(|node| confirmed.contains(*node) && keeps(*node));
         let has_stayed = |node| confirmed.contains(node) && !former_owners.contains(node);
@@ -205,7 +206,7 @@ impl AckedWrite {
 
 impl KeyHistory {
     /// Returns true if the acknowledged write need not be found: it is a delete, has expired, or may have been deleted.
-    pub fn may_be_gone(&self, now: Time) -> bool {
+    pub(in crate::cluster) fn may_be_gone(&self, now: Time) -> bool {
         self.acked.as_ref().is_some_and(|write| write.is_gone(now) || self.may_be_deleted_since(write.version, now))
     }
 
@@ -264,7 +265,7 @@ fn hash(key: &Key, entry: &Entry) -> u64 {
 
 impl AckHistory {
     /// Notes an entry that a client wants written.
-    pub fn on_write(&mut self, key: &Key, entry: &Entry) {
+    pub(in crate::cluster) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         match (&entry.value, &entry.lineage) {
             (None, None) => _ = history.special_mut().deleting.insert(entry.version),
@@ -305,7 +306,7 @@ impl AckHistory {
     }
 
     /// Notes that a write has definitely failed.
-    pub fn on_failed(&mut self, key: &Key, version: Version) {
+    pub(in crate::cluster) fn on_failed(&mut self, key: &Key, version: Version) {
         if let Some(special) = self.keys.get_mut(key).and_then(|history| history.special.as_mut()) {
             special.deleting.remove(&version);
         }
@@ -324,7 +325,7 @@ impl AckHistory {
     }
 
     /// Notes that one more node has confirmed a version after it was acknowledged.
-    pub fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
+    pub(in crate::cluster) fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
         if let Some(history) = self.keys.get_mut(key)
             && let Some(write) = &mut history.acked
             && write.version == version
@@ -335,7 +336,7 @@ impl AckHistory {
     }
 
     /// KV-4: checks an entry that a read has returned.
-    pub fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
+    pub(in crate::cluster) fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
         self.reads += 1;
         if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
             let subject = format!("a read of {} returned version {}", shown(key), entry.version);
@@ -345,7 +346,14 @@ impl AckHistory {
 
     /// Notes an entry that recovery has found at the nodes `holders`. It counts as acknowledged by them, unless one of the
     /// key's `owners` knows that it `is_deleted`.
-    pub fn on_recovered(&mut self, key: &Key, entry: &Entry, holders: NodeList, owners: &[NodeId], is_deleted: bool) {
+    pub(in crate::cluster) fn on_recovered(
+        &mut self,
+        key: &Key,
+        entry: &Entry,
+        holders: NodeList,
+        owners: &[NodeId],
+        is_deleted: bool,
+    ) {
         self.is_recovered = true;
         if key.is_ballot() {
             return;
@@ -359,7 +367,7 @@ impl AckHistory {
     }
 
     /// Notes that an operator has deleted all versions up to `before`.
-    pub fn on_cleared(&mut self, before: Version) {
+    pub(in crate::cluster) fn on_cleared(&mut self, before: Version) {
         // Every new topology names the last clear, and most name the same as before.
         if self.cleared_before.replace(before).unwrap_or(Version::ZERO) == before {
             return;
@@ -371,14 +379,14 @@ impl AckHistory {
     }
 
     /// Notes that the last node has left, with its tombstones and floors. The next writes may have lower versions.
-    pub fn on_emptied(&mut self, now: Time) {
+    pub(in crate::cluster) fn on_emptied(&mut self, now: Time) {
         for (_, history) in self.keys.iter_mut().filter(|(_, history)| history.may_be_gone(now)) {
             history.acked = None;
         }
     }
 
     /// Notes that a ring change was aborted: the nodes that were to gain a key drop it.
-    pub fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
+    pub(in crate::cluster) fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
         let mut dropped = Vec::new();
         for (key, write) in self.acked() {
             let Some(gainers) = gainers(key) else { continue };
@@ -398,7 +406,7 @@ impl AckHistory {
     }
 
     /// Notes that a ring change is complete: the nodes that lost a key drop it.
-    pub fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
+    pub(in crate::cluster) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
         let moved = self.keys.iter_mut().filter_map(|(key, history)| Some((losers(key)?, history.acked.as_mut()?)));
         for (losers, write) in moved {
             self.holders.change(write, |holders| holders.former_owners.extend(losers.as_slice().iter().copied()));
@@ -409,7 +417,7 @@ impl AckHistory {
     ///
     /// Returns the keys that were lost with the node. No check asks for them again. A write that power losses
     /// had destroyed before does not count.
-    pub fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
+    pub(in crate::cluster) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
         let intact = self.acked().filter(|(key, write)| !self.is_destroyed(key, write));
         let mut keys: Vec<Key> = intact.map(|(key, _)| key.clone()).collect();
         keys.retain(|key| {
@@ -432,7 +440,7 @@ impl AckHistory {
     }
 
     /// Makes memory grow only with the keys that have a value, not with the writes. This turns KV-4 off.
-    pub fn limit_memory(&mut self) {
+    pub(in crate::cluster) fn limit_memory(&mut self) {
         self.sweeps_at = Some(MIN_SWEEP_KEYS);
         self.forget_entries();
     }
@@ -452,7 +460,7 @@ impl AckHistory {
 
     /// Returns the number of keys, and of hashes of overwritten entries.
     #[cfg(test)]
-    pub fn size(&self) -> (usize, usize) {
+    pub(in crate::cluster) fn size(&self) -> (usize, usize) {
         (self.keys.len(), self.overwritten.len())
     }
 
@@ -471,7 +479,7 @@ impl AckHistory {
     }
 
     /// Returns the position of a key in [`AckHistory::keys`], unless a write above `version` is acknowledged.
-    pub fn position_if_current(&self, key: &Key, version: Version) -> Option<usize> {
+    pub(in crate::cluster) fn position_if_current(&self, key: &Key, version: Version) -> Option<usize> {
         let is_current =
             |position: &usize| self.keys.at(*position).1.acked.as_ref().is_none_or(|write| write.version <= version);
         self.keys.position(key).filter(is_current)
@@ -483,7 +491,7 @@ impl AckHistory {
     }
 
     /// Returns every key ever written with its history, in an order that follows from the run.
-    pub fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
+    pub(in crate::cluster) fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
         self.keys.iter()
     }
 
@@ -522,12 +530,19 @@ impl AckHistory {
         self.losses(key, version).any(|loss| loss.node == node)
     }
 
+    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
+    pub(in crate::cluster) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+        let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
+        let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
+        (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
+    }
+
     /// Returns true if a read need not find `version`: power losses took it from a majority of the replicas that the key
     /// had then, or from a node that was unaware of that loss.
     ///
     /// Only nodes that confirmed it count, and an only replica that has taken it over from them. For a version older
     /// than `newest` they are no longer known, so all count.
-    pub fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
+    pub(in crate::cluster) fn has_lost_majority(&self, key: &Key, newest: &AckedWrite, version: Version) -> bool {
         let had_confirmed = |node| newest.version != version || newest.confirmed().contains(node);
         let mut nodes = BTreeSet::new();
         for loss in self.losses(key, version).filter(|loss| had_confirmed(loss.node) || loss.was_only_replica) {
@@ -542,7 +557,7 @@ impl AckHistory {
 
     /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
     /// replica: the others that confirmed it have left the ring then.
-    pub fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
+    pub(in crate::cluster) fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed().as_slice();
         (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
             || self.losses(key, write.version).any(|loss| loss.was_only_replica)

@@ -1,9 +1,8 @@
 //! Follows each operation from its version to its outcome, and enters it in the [ack history](super::ack_history).
 
-use super::Checkers;
 use super::ack_history::AckedWrite;
-use super::probes::Probe;
 use super::rules::{Finding, shown};
+use super::{Checkers, HasHeld};
 use crate::api::Error;
 use crate::cluster::world::World;
 use crate::node::{ClientAnswer, ClientOp};
@@ -51,11 +50,6 @@ impl Checkers {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        // An update has taken its version a round earlier, and the node's own replica may have gone on since.
-        if entry.lineage.is_none() {
-            self.check_new_version(world, node, key, entry.version);
-        }
-
         // A clear that follows a skew is ahead too, and so are the writes above it. That outlasts a reopening.
         let cleared = world.topology.record().cleared_before.time;
         if cleared > world.now {
@@ -102,16 +96,12 @@ impl Checkers {
             .or_insert_with(|| Box::new(self.acks.start_write(key, replicas, world.now, holds)));
     }
 
-    /// Looks at a replica's answer, just before its receiver handles it.
+    /// Notes a late confirmation of a write, just before its receiver handles it.
     pub(super) fn on_replica_answer(&mut self, world: &World, envelope: &Envelope) {
         let Envelope { from, to, request_id, body: Body::Answer(Ok(ref reply)), .. } = *envelope else { return };
         let Some(process) = world.process(to).filter(|process| !process.is_late(request_id)) else { return };
 
         match (reply, request_id) {
-            (Reply::Value { entry: Some(entry), .. }, _) => {
-                let Some(task) = process.node.task_of(&request_id) else { return };
-                self.check_entry(world, from, task.key(), entry);
-            }
             (Reply::Stored { .. }, RequestId::Task { .. }) => {
                 let Some(task) = process.node.task_of(&request_id) else { return };
                 // The write was recorded when its client got the answer, so a later confirmation is added here.
@@ -133,32 +123,31 @@ impl Checkers {
     }
 
     /// Checks and records the outcome of an operation.
-    pub(super) fn on_decided(&mut self, world: &World, node: NodeId, answer: &ClientAnswer) {
-        match &answer.outcome {
-            Ok(Outcome::Stored { .. }) => {
-                self.on_acknowledged(world, node, answer);
-                let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
-                self.hit(Probe::ExactQuorum, u64::from(is_exact));
-                self.on_stored(world, node, answer);
+    pub(super) fn on_decided(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, has_held: HasHeld) {
+        let key = &answer.key;
+        match (&answer.outcome, &answer.written) {
+            (Ok(Outcome::Stored { .. }), Some(entry)) => self.values.on_stored(key, entry.version, answer.level),
+            (Ok(Outcome::Failed(_)), Some(entry)) => {
+                self.acks.on_failed(key, entry.version);
+                self.values.on_failed(entry.version);
             }
-            Ok(Outcome::Found { .. }) => self.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
-            Ok(Outcome::Failed(_)) => self.check_failed_put(world, node, answer),
-            Ok(Outcome::Indeterminate(_) | Outcome::Contended { .. }) | Err(_) => {}
+            _ => {}
         }
         self.record_write(world, node, answer);
 
         // The client may have given up already. The ack history needs the write anyway, so it was recorded above.
         let Some(client) = world.clients.open.get(&answer.operation) else { return };
-        self.check_outcome(world, answer, client);
-        self.check_available(world, node, answer, (client.started, client.epoch));
         self.check_not_hidden(world, node, answer, client.started);
         if let Ok(Outcome::Found { entry, .. }) = &answer.outcome {
-            self.check_read(world, node, answer, entry.as_ref());
+            self.on_found(world, answer.operation, node, key, entry.as_ref().map(|entry| entry.version), has_held);
+            if let Some(entry) = entry {
+                self.acks.on_read(key, entry, world.latest_clock());
+            }
         }
     }
 
     /// Returns the time from which skews no longer disturb the order of versions.
-    pub(super) fn versions_right_since(&self, world: &World) -> Time {
+    pub fn versions_right_since(&self, world: &World) -> Time {
         world.faults.clocks_right_since().max(self.clear_outlived)
     }
 
@@ -189,18 +178,6 @@ impl Checkers {
             }
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
-    }
-
-    /// KV-3 to KV-5: checks the entry that a read returns to its client.
-    fn check_read(&mut self, world: &World, node: NodeId, answer: &ClientAnswer, entry: Option<&Entry>) {
-        self.on_found(world, answer.operation, node, &answer.key, entry.map(|entry| entry.version));
-
-        let Some(entry) = entry else { return };
-        self.acks.on_read(&answer.key, entry, world.latest_clock());
-        self.on_returned(world, node, answer, entry.version);
-
-        let is_expired = entry.value.is_some() && entry.visible(world.clients_now_at(node)).is_none();
-        self.hit(Probe::ExpiredValue, u64::from(is_expired));
     }
 }
 

@@ -3,36 +3,13 @@
 //! That means opening an image of the disk, which is slow. So it happens only when a node claims something that was not
 //! seen on its disk before. A disk whose image cannot be opened is left to WAL-3.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::rules::election::VoterPromises;
 use crate::cluster::world::World;
 use crate::protocol::election::HardState;
 use crate::storage::store::Store;
-use crate::types::{Epoch, Key, NodeId, TokenRange, Version};
-
-/// Returns a function that gives the version of a key on a node's disk. It reads each disk at most once.
-pub(in crate::cluster) fn durable_versions(world: &World) -> impl Fn(NodeId, &Key) -> Option<Version> {
-    let disks: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>> = RefCell::default();
-    move |node: NodeId, key: &Key| {
-        let all = |(store, ..): (Store, _, _)| store.versions(&[TokenRange::ALL], None, usize::MAX).0;
-        let read = || after_power_loss(world, node).into_iter().flat_map(all).collect();
-        disks.borrow_mut().entry(node).or_insert_with(read).get(key).copied()
-    }
-}
-
-/// Returns the promises on a node's disk. If the last of them is synced, no image has to be opened.
-pub(in crate::cluster) fn promises_on_disk(world: &World, node: NodeId) -> Option<VoterPromises> {
-    let synced = world.store(node).filter(|store| is_synced(world, node, store.ballot_end()));
-    synced.and_then(written_promises).or_else(|| after_power_loss(world, node).map(|(_, promises, _)| promises))
-}
-
-/// Returns the epoch of the topology on a node's disk.
-pub(in crate::cluster) fn epoch_on_disk(world: &World, node: NodeId) -> Option<Epoch> {
-    after_power_loss(world, node).map(|(store, ..)| store.epoch())
-}
+use crate::types::NodeId;
 
 /// Returns the incarnation on a node's disk. A node with a full disk may gossip a higher one, which counts too.
 pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Option<u64> {
@@ -49,20 +26,20 @@ pub(in crate::cluster) fn incarnation_on_disk(world: &World, node: NodeId) -> Op
 }
 
 /// Returns the data, the promises and the incarnation that a node would find if its power failed now.
-fn after_power_loss(world: &World, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
+pub(in crate::cluster) fn after_power_loss(world: &World, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
     let (store, state) = world.dir.after_power_loss(&world.nodes.get(&node)?.label, &world.config)?;
     let promises = state.ballot.as_deref().and_then(decode_promises).unwrap_or_default();
     Some((store, promises, state.incarnation))
 }
 
 /// Returns true if a node's log is synced up to `end`: a file, and an offset in it.
-fn is_synced(world: &World, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
+pub(in crate::cluster) fn is_synced(world: &World, node: NodeId, end: Option<(Arc<str>, u64)>) -> bool {
     let (Some(host), Some((file, offset))) = (world.nodes.get(&node), end) else { return false };
     world.dir.synced(&host.label, &file) >= Some(offset)
 }
 
 /// Returns the promises that a store has handed to the operating system; `None` while newer ones are staged.
-pub(in crate::cluster) fn written_promises(store: &Store) -> Option<VoterPromises> {
+pub fn written_promises(store: &Store) -> Option<VoterPromises> {
     decode_promises(&store.written_ballot().ok()??)
 }
 

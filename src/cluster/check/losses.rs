@@ -14,49 +14,20 @@ use crate::cluster::world::World;
 use crate::cluster::world::observation::Crash;
 use crate::ring::RangeMove;
 use crate::ring::topology::{Stage, Topology};
-use crate::storage::log::SyncPolicy;
 use crate::storage::store::Lookup;
-use crate::types::{Key, Level, NodeId, Time, Version};
+use crate::types::{Key, Level, NodeId, Version};
 
 impl Checkers {
     /// Notes what a node holds, if its disk is about to lose some of it.
     pub(super) fn before_crash(&mut self, world: &World, node: NodeId, crash: Crash) {
-        self.probe_crash(world, node);
         if crash != Crash::Kill {
             let held = self.versions_and_floors_at(world, node);
             self.acks.held_at_power_loss.insert(node, (Arc::clone(&world.topology), held));
-            if world.config.sync != SyncPolicy::Always {
-                self.on_possible_loss(world);
-            }
         }
-    }
-
-    fn on_possible_loss(&mut self, world: &World) {
-        if let Some(watcher) = &mut self.watcher {
-            watcher.last_loss = world.now;
-        }
-    }
-
-    /// KV-5: returns the time since which quorum operations must be linearizable, if they leave older writes aside.
-    /// Returns [`Time::NEVER`] while a fault suspends that promise, and without the watcher.
-    pub fn linearizable_since(&self, world: &World) -> Time {
-        let Some(watcher) = &self.watcher else { return Time::NEVER };
-        if world.nodes.keys().any(|node| watcher.is_damaged(*node)) || may_remove_writes(world, &world.topology) {
-            return Time::NEVER;
-        }
-        watcher.last_loss.max(world.topology.record().cleared_before.time).max(self.versions_right_since(world))
     }
 
     /// Notes what a restarted node has lost to a power loss or a corrupt disk.
     pub(super) fn account_for_losses(&mut self, world: &World, node: NodeId, is_unaware: bool) {
-        if let Some(watcher) = &mut self.watcher {
-            if is_unaware {
-                watcher.elections.on_lost(node);
-            } else if world.has_lost_vote(node) {
-                watcher.elections.on_forgotten(node);
-            }
-        }
-
         let Some((topology, held)) = self.acks.held_at_power_loss.remove(&node) else { return };
         let kept = self.versions_and_floors_at(world, node);
         for (key, had) in held {
@@ -80,50 +51,32 @@ impl Checkers {
         versions
     }
 
-    pub(super) fn before_damage(&mut self, world: &World, node: NodeId) {
-        let incarnation = self.keep_incarnation(world, node);
-        if let Some(watcher) = &mut self.watcher {
-            watcher.memberships.on_disk(node, incarnation);
-            watcher.memberships.on_created(node);
-        }
-    }
-
     pub(super) fn before_process_end(&mut self, world: &World, node: NodeId) {
         if world.nodes.get(&node).is_some_and(|host| host.full_disk().is_some()) {
             // Its incarnation is not durable, so the next process may gossip the same one.
             self.keep_incarnation(world, node);
-            self.on_created(node);
         }
     }
 
     pub(super) fn before_removal(&mut self, world: &World, node: NodeId) {
         self.acks.held_at_power_loss.remove(&node);
-        if self.watcher.as_ref().is_some_and(|watcher| watcher.is_damaged(node)) {
-            self.on_possible_loss(world);
-        }
         if node >= world.topology.record().next_node {
             // It never became a member, so the next joiner gets its id.
             self.keep_incarnation(world, node);
         }
-        // The faults of the host have just ended.
-        self.on_faults_changed(world);
     }
 
-    /// Saves and returns the incarnation on a disk that is about to lose it.
-    fn keep_incarnation(&mut self, world: &World, node: NodeId) -> u64 {
+    /// Saves the incarnation on a disk that is about to lose it.
+    pub(super) fn keep_incarnation(&mut self, world: &World, node: NodeId) {
         let incarnation = incarnation_on_disk(world, node).unwrap_or_default();
         let highest = self.had_incarnations.entry(node).or_default();
         *highest = incarnation.max(*highest);
-        incarnation
     }
 
     /// Notes the copies that nodes drop because the topology `before` has been replaced.
     pub(super) fn on_topology_changed(&mut self, world: &World, before: &Topology) {
         // A clearing takes effect even if the operator was told that it failed.
         self.acks.on_cleared(world.topology.record().cleared_before);
-        if may_remove_writes(world, before) || before.record().cleared_before < world.topology.record().cleared_before {
-            self.on_possible_loss(world);
-        }
         if world.topology.nodes().is_empty() {
             self.acks.on_emptied(world.latest_clock());
             self.forget_lost_writes();
@@ -143,8 +96,6 @@ impl Checkers {
     pub fn write_off(&mut self, world: &World, nodes: &[NodeId]) -> Vec<Key> {
         self.removed_by_force.clear();
         let remaining = world.newest_versions(nodes);
-        self.on_forced_removal(world, nodes, &remaining);
-
         let mut lost: Vec<Key> =
             nodes.iter().flat_map(|node| self.acks.destroyed(*node, &remaining, world.now)).collect();
         lost.sort_unstable();
@@ -156,12 +107,6 @@ impl Checkers {
     fn forget_lost_writes(&mut self) {
         self.values.forget_lost(|key, version| self.acks.newest(key).is_some_and(|write| write.version >= version));
     }
-}
-
-/// Returns true if `topology` removes nodes by force that may have all durable copies of an acknowledged write.
-fn may_remove_writes(world: &World, topology: &Topology) -> bool {
-    let tolerated = usize::from(world.config.sync == SyncPolicy::Always);
-    topology.record().dead.len() > tolerated
 }
 
 /// Returns the moving range that contains `key`.

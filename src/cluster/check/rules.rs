@@ -1,7 +1,7 @@
 //! The rules that a run must obey. They share no code with the nodes that they check.
 //!
-//! A watcher of the whole run gives them plain facts: messages, the contents of disks, the views of nodes. They return
-//! a [`Finding`] for each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
+//! The checkers give them plain facts: answers, the contents of disks, the views of nodes. They return a [`Finding`] for
+//! each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
 
 pub mod election;
 pub mod membership;
@@ -10,7 +10,7 @@ pub mod values;
 
 use std::fmt::Display;
 
-use crate::types::{Epoch, Key, Level, NodeId, Replicas, Version};
+use crate::types::{Key, Level, NodeId, Replicas, Version};
 
 /// A violation of an invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,7 +24,8 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn new(
+    /// Returns a violation by `nodes`, from the parts of its sentence.
+    pub fn new(
         invariant: &'static str,
         nodes: &[NodeId],
         subject: impl Display,
@@ -45,28 +46,13 @@ impl Finding {
 }
 
 /// Returns the whole sentence of a violation that is reported as text, not as a [`Finding`].
-pub(crate) fn violation(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> String {
+pub fn violation(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> String {
     format!("{invariant} {}", sentence(subject, found, expected))
 }
 
 /// Returns the part of a violation that follows the invariant's name.
-pub(crate) fn sentence(subject: impl Display, found: impl Display, expected: impl Display) -> String {
+pub fn sentence(subject: impl Display, found: impl Display, expected: impl Display) -> String {
     format!("{subject}: found {found}, expected {expected}")
-}
-
-/// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
-#[derive(Clone, Copy, Debug)]
-pub struct QuorumClaim<'a> {
-    /// The node that takes the step.
-    pub node: NodeId,
-    /// The key.
-    pub key: &'a Key,
-    /// The version of the key.
-    pub version: Version,
-    /// The epoch by which the node goes.
-    pub epoch: Epoch,
-    /// The number of replicas that must hold the version.
-    pub level: Level,
 }
 
 /// A function that tells whether a node holds the version in question.
@@ -109,11 +95,11 @@ pub fn is_majority(level: Level) -> bool {
 }
 
 /// Displays a key as violations name it.
-pub(crate) fn shown(key: &Key) -> impl Display {
+pub fn shown(key: &Key) -> impl Display {
     format!("{}{}", if key.is_ballot() { "the ballot of " } else { "" }, key.bytes().escape_ascii())
 }
 
 /// Displays a version, or its absence, as violations name it.
-pub(crate) fn shown_version(version: Option<Version>) -> String {
+pub fn shown_version(version: Option<Version>) -> String {
     version.map_or_else(|| "no version".to_owned(), |version| format!("version {version}"))
 }

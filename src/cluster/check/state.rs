@@ -46,6 +46,8 @@ impl CheckReport {
 pub(in crate::cluster) struct StateCheck<'a> {
     pub world: &'a World,
     pub checkers: &'a mut Checkers,
+    /// True if an outside observer checks every event.
+    pub is_observed: bool,
     /// The stage and the percent done of the change in progress.
     pub ring_change: Option<(&'static str, u8)>,
     /// The hints of all processes, by the metrics.
@@ -67,7 +69,7 @@ impl StateCheck<'_> {
 
         // Violations that were found as they happened come first, since they are nearer to the cause.
         let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
-        let mut unchecked = if self.checkers.watcher.is_some() { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
+        let mut unchecked = if self.is_observed { Vec::new() } else { NEED_EVERY_EVENT.to_vec() };
         unchecked.extend(NEED_A_CAMPAIGN);
         let mut report = CheckReport {
             checked: Vec::new(),
@@ -252,7 +254,7 @@ fn failed_log(label: &str) -> String {
     format!("the log of {label} has failed: it is not checked until the node restarts")
 }
 
-/// Invariants that only the watcher can check.
+/// Invariants that only an observer of every event can check.
 const NEED_EVERY_EVENT: [(&str, &str); 12] = [
     ("AV-1", "an operation with enough replicas succeeds"),
     ("AV-3", "without faults an operation is fast"),

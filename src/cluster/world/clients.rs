@@ -19,14 +19,14 @@ pub(crate) struct PendingClients {
 
 /// A client that waits for its answer.
 #[derive(Debug)]
-pub(crate) struct PendingClient {
-    pub(crate) coordinator: NodeId,
-    pub(crate) request: ClientRequest,
+pub struct PendingClient {
+    pub coordinator: NodeId,
+    pub request: ClientRequest,
     /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
     pub(crate) ttl: Option<Time>,
-    pub(crate) started: Time,
+    pub started: Time,
     /// The coordinator's epoch at the start.
-    pub(crate) epoch: Epoch,
+    pub epoch: Epoch,
 }
 
 impl PendingClients {

@@ -9,7 +9,7 @@ use crate::api::RingReport;
 use crate::node::{self, MemberHealth};
 use crate::protocol::agent::Agent;
 use crate::ring::Member;
-use crate::ring::topology::Topology;
+use crate::ring::topology::{Stage, Topology};
 use crate::storage::StorageError;
 use crate::types::{Key, NodeId};
 
@@ -48,6 +48,15 @@ impl World {
     /// It drops the key if it was to gain it in a change that has aborted.
     pub(crate) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
         self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
+    }
+
+    /// Returns true if `node` is to gain `key` by its own topology, and the copying has not ended.
+    pub(crate) fn is_new_owner(&self, node: NodeId, key: &Key) -> bool {
+        self.topology_at(node).is_some_and(|topology| {
+            matches!(topology.stage(), Some(Stage::Fencing | Stage::Copying))
+                && topology.is_replica(node, key.token())
+                && !topology.ring().owners(key.token()).contains(node)
+        })
     }
 
     /// Returns the topology that `node` has adopted.

@@ -11,7 +11,7 @@ use crate::types::{Key, NodeId, Time};
 
 /// An entry of the event queue.
 #[derive(Debug)]
-pub(crate) enum SimEvent {
+pub enum SimEvent {
     /// A message reaches its receiver, which is not told if it `is_damaged`. `number` is the same in a duplicate.
     ///
     /// The box costs less than moving a large envelope into the queue and out again.
@@ -40,7 +40,7 @@ pub(crate) enum SimEvent {
 
 impl SimEvent {
     /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
-    pub(crate) fn node(&self) -> Option<NodeId> {
+    pub fn node(&self) -> Option<NodeId> {
         match *self {
             Self::Arrive { ref envelope, .. } => Some(envelope.to),
             Self::Served { node } => Some(node),
@@ -62,7 +62,7 @@ impl Envelope {
     }
 
     /// Returns the type of the message in a few words.
-    pub(crate) fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match &self.body {
             Body::Agent(AgentMessage::Gossip { .. }) => "gossip",
             Body::Agent(AgentMessage::Fetch) => "fetch topology",

@@ -40,13 +40,13 @@ pub(crate) struct Host {
 
 /// A running node, and the simulator's notes about it. Dropped when the node is killed.
 #[derive(Debug)]
-pub(crate) struct HostProcess {
-    pub(crate) node: Node,
+pub struct HostProcess {
+    pub node: Node,
     /// The node's next wake-up in the event queue.
     pub(crate) timer: Option<EventId>,
     /// True if the node is part of its own topology. Only then does it answer clients.
     pub(crate) is_serving: bool,
-    pub(crate) started: Time,
+    pub started: Time,
 }
 
 impl Host {
@@ -73,16 +73,16 @@ impl Host {
 }
 
 impl HostProcess {
-    pub(crate) fn replica(&self) -> &Replica {
+    pub fn replica(&self) -> &Replica {
         self.node.replica()
     }
 
-    pub(crate) fn agent(&self) -> &Agent {
+    pub fn agent(&self) -> &Agent {
         self.node.agent()
     }
 
     /// Returns true if the answer to `request` is meant for an earlier process of this node.
-    pub(crate) fn is_late(&self, request: RequestId) -> bool {
+    pub fn is_late(&self, request: RequestId) -> bool {
         request.run().is_some_and(|run| run != self.node.run())
     }
 }

@@ -29,7 +29,7 @@ pub(crate) trait Sink {
 
 /// Something that happens in the world.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Observation<'a> {
+pub enum Observation<'a> {
     /// Time is about to move.
     Stepping,
     /// The next event has been played, deferred or lost.
@@ -117,13 +117,15 @@ pub(crate) enum Observation<'a> {
     ChangeLost { leader: NodeId, kind: ChangeKind },
     /// A change has completed or aborted.
     ChangeEnded { leader: NodeId, kind: ChangeKind, outcome: &'a ChangeOutcome, started: Time },
+    /// A forced removal is complete, and the data of these nodes is about to be given up.
+    WritingOff(&'a [NodeId]),
     /// A join or a removal is complete, and has its report. `stored` has the keys after it.
     Moved { tracker: &'a MoveTracker, report: &'a RingChangeReport },
 }
 
 /// The reason why a message is lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum LossCause {
+pub enum LossCause {
     /// A fault has taken it, or its receiver is down.
     Dropped,
     /// A partition has cut its link.
@@ -138,7 +140,7 @@ pub(crate) enum LossCause {
 
 /// The way in which a node dies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Crash {
+pub enum Crash {
     /// Its files stay as they are.
     Kill,
     /// Its files lose bytes that were not synced.
@@ -149,7 +151,7 @@ pub(crate) enum Crash {
 
 /// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ChangeKind {
+pub enum ChangeKind {
     Add,
     Remove { is_forced: bool },
     Clear(Version),

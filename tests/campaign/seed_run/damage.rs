@@ -9,13 +9,15 @@ use std::io;
 use std::sync::Arc;
 
 use kvsim::api::{Error, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Probe};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::rig::{self, Rig};
 use kvsim::internals::storage::disk::Disk;
 use kvsim::internals::types::Level;
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};
+use crate::watcher::convergence;
+use crate::watcher::probes::Probe;
 
 impl SeedRun<'_> {
     pub(super) fn damage_all_logs(&mut self) -> RunResult {
@@ -45,7 +47,7 @@ impl SeedRun<'_> {
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
 
         let deadline = cluster.now().plus(TIMEOUT);
-        while let Some(work) = cluster.unfinished_work(&[]) {
+        while let Some(work) = convergence::unfinished_work(&cluster, &[]) {
             if cluster.now() > deadline {
                 return Ok(Some(format!("AV-2 long after the start with damaged logs, {work}")));
             }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use kvsim::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
-use kvsim::cluster::{Cluster, OperationId, Probe};
+use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::command::numbers::counted;
 use kvsim::internals::node::SWEEP_EVERY;
 use kvsim::internals::rig::{RecordedEvent, Rig};
@@ -16,6 +16,8 @@ use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};
 use crate::campaign::transactions::{is_of_transactions, plan_request};
 use crate::campaign::updates::is_hot;
+use crate::watcher::convergence;
+use crate::watcher::probes::Probe;
 
 impl SeedRun<'_> {
     /// Ends all faults, and checks that the cluster recovers.
@@ -35,7 +37,7 @@ impl SeedRun<'_> {
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
         // Nodes may stay out only if all others have started and are a quorum.
-        if !damaged.is_empty() || !self.cluster.world_view().has_quorum_without(&absent) {
+        if !damaged.is_empty() || !convergence::has_quorum_without(&self.cluster.world_view(), &absent) {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
@@ -80,7 +82,9 @@ impl SeedRun<'_> {
         if !self.cluster.world_view().ring_members().contains(&"last") {
             return violation("MOVE-4", "a join that has succeeded", "a ring without that node", "it a member");
         }
-        self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.world_view().is_agreed())?;
+        self.wait_until(TIMEOUT, |run| {
+            convergence::is_at_rest(&run.cluster) && convergence::is_agreed(&run.cluster.world_view())
+        })?;
         self.check()?;
 
         // One level for each number of replicas that a level can ask for.
@@ -118,7 +122,7 @@ impl SeedRun<'_> {
         self.say("wait until no node has an intent or a record".to_owned());
         // A sweep acts on what the one before has seen, and the first of them may fail.
         self.await_end_of(TIMEOUT.plus(Time(3 * SWEEP_EVERY.0)), |cluster| {
-            cluster.world_view().unfinished_transaction()
+            convergence::unfinished_transaction(&cluster.world_view())
         })?;
         for kind in [TransactionOp::ReadAll, TransactionOp::Audit] {
             let request = plan_request(kind, 0);
@@ -222,7 +226,7 @@ impl SeedRun<'_> {
         }
 
         // The other voters may still elect a leader. Then no operator is needed.
-        self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && run.cluster.is_at_rest())?;
+        self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && convergence::is_at_rest(&run.cluster))?;
         let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.leader() else { return Ok(()) };
 
         self.kill_all(&voters);
@@ -242,7 +246,7 @@ impl SeedRun<'_> {
         let Some(error) = self.remove_by_force(dead)? else { return Ok(()) };
         // An earlier change has a leader, but without these nodes some of its keys have no quorum.
         if matches!(&error, Error::ChangeBlocked { label, .. } if dead.contains(label))
-            && !self.cluster.world_view().has_quorum_without(dead)
+            && !convergence::has_quorum_without(&self.cluster.world_view(), dead)
         {
             self.outcome.is_stranded = true;
             return Ok(());
@@ -272,7 +276,7 @@ impl SeedRun<'_> {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early, so there must be time for two.
         let repairs = if self.plan.only.is_some() { 0 } else { 2 * self.plan.config.agents.repair_every.0 };
-        self.await_end_of(TIMEOUT.plus(Time(repairs)), |cluster| cluster.unfinished_work(absent))
+        self.await_end_of(TIMEOUT.plus(Time(repairs)), |cluster| convergence::unfinished_work(cluster, absent))
     }
 
     /// AV-2: checks that all clients have their answers, and `work` finds nothing, before the `timeout`.

@@ -3,26 +3,28 @@
 use std::collections::BTreeSet;
 
 use kvsim::api::RequestOptions;
-use kvsim::cluster::{Cluster, Probe};
 use kvsim::internals::rig::Rig;
 use kvsim::internals::types::{Level, Version};
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::campaign::plan::{Mechanism, NemesisOp};
+use crate::watcher::Watch;
+use crate::watcher::convergence;
+use crate::watcher::probes::Probe;
 
 impl SeedRun<'_> {
     /// Lets the mechanism do its work once, and checks the replicas.
     pub(super) fn rely_on(&mut self, only: Mechanism) -> RunResult {
         self.say("wait for a leader and no hints".to_owned());
-        self.await_end_of(TIMEOUT, Cluster::unfinished_tasks)?;
+        self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))?;
         if self.cluster.world_view().ring_members().is_empty() {
             return Ok(());
         }
 
         let had_work = match only {
             Mechanism::Hints => self.cluster.probes().contains_key(&Probe::HintDelivered),
-            _ => self.cluster.world_view().stale_replica(|_| true).is_some(),
+            _ => convergence::stale_replica(&self.cluster.world_view(), |_| true).is_some(),
         };
         let (invariant, work, probe) = match only {
             Mechanism::Hints => ("HINT-2", "all hints", Probe::HintsAlone),
@@ -42,8 +44,8 @@ impl SeedRun<'_> {
         // Hints end with the process that keeps them. These plans have no skew, so a version has the time of its write.
         let world = self.cluster.world_view();
         let has_kept_hints =
-            |version: Version| world.started(version.coordinator).is_some_and(|started| started < version.time);
-        let stale = world.stale_replica(|version| only != Mechanism::Hints || has_kept_hints(version));
+            |version: Version| world.process(version.coordinator).is_some_and(|it| it.started < version.time);
+        let stale = convergence::stale_replica(&world, |version| only != Mechanism::Hints || has_kept_hints(version));
         ensure_none(stale.map(|what| format!("{invariant} after {work}, {what}")))?;
 
         if had_work {
@@ -63,6 +65,6 @@ impl SeedRun<'_> {
             let options = RequestOptions { level: Some(level), ..RequestOptions::default() };
             self.on_every_key(&keys, &|cluster, key| cluster.start_get(key, &options))?;
         }
-        self.await_end_of(TIMEOUT, Cluster::unfinished_tasks)
+        self.await_end_of(TIMEOUT, |cluster| convergence::unfinished_tasks(cluster, &[]))
     }
 }

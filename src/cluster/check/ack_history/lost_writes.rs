@@ -103,7 +103,12 @@ impl HiddenWrites {
 impl AckHistory {
     /// Returns the acknowledged write that a stale read has missed. The read began at `began`; `found` is the version
     /// that it found, and true if that has a value.
-    pub fn missed(&self, key: &Key, found: (Option<Version>, bool), began: Time) -> Option<TimedWrite> {
+    pub(in crate::cluster) fn missed(
+        &self,
+        key: &Key,
+        found: (Option<Version>, bool),
+        began: Time,
+    ) -> Option<TimedWrite> {
         let (version, has_value) = found;
         let write = self.newest(key).filter(|write| version < Some(write.version) && write.at() <= began)?;
         // A read that finds no value is right if the write is a delete or has expired.
@@ -113,7 +118,7 @@ impl AckHistory {
 
     /// Returns the writes lost to conflicts that were not reported yet, and marks them as reported: all of them, or only
     /// those of a key that a version `hides`.
-    pub fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
+    pub(in crate::cluster) fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
         let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by);
         let mut unreported = Vec::new();
         for loss in &mut self.lost_to_conflict.newest {
@@ -127,7 +132,7 @@ impl AckHistory {
 
     /// Returns the state of `key` when a write to `replicas` begins. `holds` tells whether a node has a version or a
     /// newer one.
-    pub fn start_write(
+    pub(in crate::cluster) fn start_write(
         &self,
         key: &Key,
         replicas: NodeList,
@@ -144,7 +149,7 @@ impl AckHistory {
     }
 
     /// Notes that a write may or may not take effect.
-    pub fn on_indeterminate(&mut self, key: &Key, entry: &Entry, start: &WriteStart, now: Time) {
+    pub(in crate::cluster) fn on_indeterminate(&mut self, key: &Key, entry: &Entry, start: &WriteStart, now: Time) {
         let write = TimedWrite { began: start.at, acknowledged: now, ..TimedWrite::new(entry) };
         let history = self.keys.get_or_insert_with(key, KeyHistory::default);
         history.settle_delete(entry.version);
@@ -155,7 +160,7 @@ impl AckHistory {
     }
 
     /// Notes that a write is acknowledged. `newer` is a version above it that a replica has reported.
-    pub fn on_stored(
+    pub(in crate::cluster) fn on_stored(
         &mut self,
         key: &Key,
         mut write: AckedWrite,

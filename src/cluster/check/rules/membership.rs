@@ -1,10 +1,10 @@
-//! MEM-1 to MEM-5: compares each node's view of the others with the truth.
+//! MEM-1 to MEM-4: compares each node's view of the others with the truth.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::Finding;
-use crate::types::{NodeId, Time};
+use crate::types::NodeId;
 
 /// One member in the view of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -40,17 +40,13 @@ pub struct GroundTruth<R, W, G> {
     pub is_gone: G,
 }
 
-/// Checks views and gossip.
+/// Checks views.
 #[derive(Debug, Default)]
 pub struct MembershipChecker {
     /// The highest incarnation seen on each node's disk.
     durable: BTreeMap<NodeId, u64>,
-    /// The start time and the incarnation of each node when it last gossiped.
-    announced: BTreeMap<NodeId, (Time, u64)>,
     /// The number of beliefs checked.
     pub beliefs: u64,
-    /// The number of damaged messages checked (MEM-5).
-    pub damaged: u64,
 }
 
 impl MembershipChecker {
@@ -62,27 +58,6 @@ impl MembershipChecker {
     /// Returns the highest incarnation seen on the disk of `node`.
     pub fn durable(&self, node: NodeId) -> u64 {
         self.durable.get(&node).copied().unwrap_or_default()
-    }
-
-    /// Notes that `node` has an empty disk, so its incarnations begin anew.
-    pub fn on_created(&mut self, node: NodeId) {
-        self.announced.remove(&node);
-    }
-
-    /// Returns true if the last gossip of `node` had the same start time and incarnation.
-    pub fn has_announced(&self, node: NodeId, started: Time, incarnation: u64) -> bool {
-        self.announced.get(&node) == Some(&(started, incarnation))
-    }
-
-    /// MEM-3: checks that the incarnation which a node gossips never falls, and rises with each start.
-    pub fn on_announced(&mut self, node: NodeId, started: Time, incarnation: u64) -> Option<Finding> {
-        let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
-        let is_wrong = incarnation < last || (incarnation == last && started != last_start);
-        is_wrong.then(|| {
-            let lowest = if started == last_start { "at least" } else { "more than" };
-            let expected = format!("{lowest} {last}, which it announced before");
-            Finding::new("MEM-3", &[node], "announces its incarnation", incarnation, expected)
-        })
     }
 
     /// MEM-1 to MEM-4: checks the view of `observer`.
@@ -124,30 +99,11 @@ impl MembershipChecker {
     }
 
     /// MEM-4: checks that these views are equal. Their nodes have had enough time to agree.
-    pub fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Finding> {
+    pub(crate) fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Finding> {
         let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
         self.beliefs += views.len() as u64;
         let differing = others.iter().filter(|(_, view)| view != expected);
         differing.map(|(other, view)| first_difference([*one, *other], expected, view)).collect()
-    }
-
-    /// MEM-5: checks that `node` has dropped damaged gossip. `before` and `after` are its state and its count of
-    /// dropped messages.
-    pub fn on_damaged<T: PartialEq>(&mut self, node: NodeId, before: &(T, u64), after: &(T, u64)) -> Vec<Finding> {
-        self.damaged += 1;
-        let (state_before, dropped_before) = before;
-        let (state_after, dropped_after) = after;
-
-        let mut findings = Vec::new();
-        let subject = "receives damaged gossip";
-        if state_before != state_after {
-            findings.push(Finding::new("MEM-5", &[node], subject, "a change of its state", "none"));
-        }
-        if *dropped_before + 1 != *dropped_after {
-            let found = format!("{dropped_after} messages counted as dropped");
-            findings.push(Finding::new("MEM-5", &[node], subject, found, *dropped_before + 1));
-        }
-        findings
     }
 }
 

@@ -1,5 +1,5 @@
 //! ELECT, MEM and MOVE on the present state: compares the promises on disks with those in memory, views with the truth,
-//! and topologies with each other. It also reports how much the [watcher](crate::cluster::check::watcher) has checked.
+//! and topologies with each other.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::cluster::check::disks::{incarnation_on_disk, written_promises};
 use crate::cluster::check::rules::membership::{GroundTruth, MembershipChecker};
 use crate::cluster::check::rules::moves::wrong_step;
 use crate::cluster::check::rules::{Finding, election, violation};
-use crate::cluster::check::watcher::{
-    belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, voter_state,
+use crate::cluster::check::truth::{
+    belief_bound, believed, electing, is_gone, is_removed, is_well, leaders, promises_in_memory,
 };
 use crate::cluster::world::World;
 use crate::storage::store::Store;
@@ -21,23 +21,6 @@ impl StateCheck<'_> {
         check_elections(world, report);
         self.check_views(report);
         check_chain(world, report);
-
-        let Some(watcher) = &self.checkers.watcher else { return };
-        let values = &self.checkers.values;
-        let losses = world.nodes.keys().flat_map(|node| self.checkers.losses_of(world, *node));
-        report.violations.extend(sentences(world, losses));
-        report.checked.extend([
-            ("watched", watcher.memberships.beliefs),
-            ("watched ELECT-1", watcher.elections.promises),
-            ("watched ELECT-2", watcher.elections.stale),
-            ("watched MEM-5", watcher.memberships.damaged),
-            ("watched KV-2", values.writes),
-            ("watched KV-6, KV-9, REP-1", values.merges),
-            ("watched MOVE-1", watcher.moves.writes),
-            ("watched MOVE-2", watcher.moves.copied),
-            ("watched MOVE-3", watcher.moves.dropped),
-            ("watched MOVE-4, MOVE-5", watcher.moves.agreed),
-        ]);
     }
 
     /// MEM-1 to MEM-5: checks the view of each node.
@@ -106,7 +89,7 @@ fn check_elections(world: &World, report: &mut CheckReport) {
     for (id, agent) in world.agents() {
         let Some(disk) = world.store(id).and_then(written_promises) else { continue };
         logs += 1;
-        behind.extend(election::check_memory(id, voter_state(agent).promised, disk));
+        behind.extend(election::check_memory(id, promises_in_memory(agent), disk));
         // A voter that has lost its votes unnoticed is not at fault.
         let is_amnesiac = world.nodes.get(&id).is_some_and(|host| host.has_lost_unnoticed);
         if voters.contains(&id) && !is_amnesiac {

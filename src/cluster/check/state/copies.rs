@@ -8,7 +8,6 @@ use crate::api::CheckReport;
 use crate::cluster::check::ack_history::{AckHistory, AckedWrite};
 use crate::cluster::check::rules::values::{UNWRITTEN_ENTRY, WRITTEN_ENTRY};
 use crate::cluster::check::rules::{asked, is_majority, needed, shortfall, shown, shown_version, violation};
-use crate::cluster::check::watcher::values::is_new_owner;
 use crate::cluster::world::World;
 use crate::node::Replica;
 use crate::ring::Ring;
@@ -114,9 +113,8 @@ impl StateCheck<'_> {
     /// Returns true if a repair has reached every node, and there was no write or hint of `key`, and no start, stop or
     /// ring change since.
     fn must_be_equal(&self, key: &Key) -> bool {
-        let of_key = || self.checkers.watcher.as_ref()?.last_puts.get(key).copied();
         self.checkers.equal_since.is_some_and(|(since, epoch)| {
-            self.checkers.last_put.max(of_key().unwrap_or_default()) < since
+            self.checkers.last_puts.of(key) < since
                 && self.world.faults.last_disruption <= since
                 && epoch == self.world.topology.epoch()
         })
@@ -215,7 +213,7 @@ impl CopyCensus<'_> {
         // A former owner never got the delete. It has the old copy again if damage has taken its discard from the log.
         let is_former_owner = !self.world.topology.is_replica(node, key.token());
         // Nor did a new owner. It takes an old put until the first page brings the floor.
-        let has_missed = is_former_owner || is_new_owner(self.world, node, key);
+        let has_missed = is_former_owner || self.world.is_new_owner(node, key);
         (has_missed || self.acks.has_lost(node, key, version)) && self.readable(key).any(has_floor)
     }
 
@@ -238,7 +236,7 @@ impl CopyCensus<'_> {
         })
     }
 
-    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The watcher checks them as they happen.
+    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them.
     fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<String> {
         let (epoch, level) = write.guarantee?;
         let version = write.version;

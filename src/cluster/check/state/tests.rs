@@ -7,18 +7,21 @@ use std::sync::Arc;
 use crate::api::stats::OpStatus;
 use crate::api::{HealScope, RequestOptions};
 use crate::cluster::check::ack_history::AckedWrite;
+use crate::cluster::check::truth::is_gone;
 use crate::cluster::record::metrics::OperationKind;
 use crate::cluster::world::network::Traffic;
-use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::cluster::world::observation::{Observation, Sink};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
 use crate::protocol::election::HardState;
-use crate::protocol::message::Request;
+use crate::protocol::envelope::{Body, Envelope, RequestId};
+use crate::protocol::message::{Origin, Request};
 use crate::protocol::operation::NodeList;
 use crate::ring::Ring;
 use crate::ring::topology::{Stage, Topology};
 use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
-use crate::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
+use crate::types::{Entry, Key, Level, NodeId, RunId, Time, TokenRange, Version};
 
 fn cluster() -> Cluster {
     cluster_on(Backing::Memory)
@@ -308,6 +311,19 @@ fn detects_live_node_marked_dead() {
 }
 
 #[test]
+fn non_member_need_not_detect_deaths() {
+    let mut cluster = cluster();
+    let (a, b) = (NodeId(1), NodeId(2));
+    cluster.kill("b").unwrap();
+    cluster.advance(Time(30_000_000));
+    assert!(is_gone(&cluster.world, a, b));
+    let mut record = cluster.world.topology.record().clone();
+    record.members.retain(|member| member.id != a);
+    cluster.world.topology = Arc::new(Topology::new(record));
+    assert!(!is_gone(&cluster.world, a, b));
+}
+
+#[test]
 fn detects_accepted_corrupt_gossip() {
     let mut cluster = cluster();
     cluster.observers.checkers.processes.get_mut(&NodeId(1)).unwrap().damaged_heard += 1;
@@ -397,22 +413,59 @@ fn detects_divergence_after_repair() {
     assert_eq!(found(&mut cluster), Vec::<String>::new());
     write_behind(&mut cluster, "second");
     assert_eq!(found(&mut cluster), ["REP-2"]);
-    cluster.watch(true);
-    cluster.put(b"8", b"other", &RequestOptions::default()).unwrap();
-    assert_eq!(found(&mut cluster), ["REP-2"], "a write of another key is no excuse");
     cluster.put(b"7", b"third", &RequestOptions::default()).unwrap();
     write_behind(&mut cluster, "fourth");
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a client wrote since");
-    cluster.watch(false);
-    assert_eq!(found(&mut cluster), Vec::<String>::new(), "also without the watcher");
 }
 
 #[test]
 fn detects_stored_version_of_failed_put() {
     let mut cluster = cluster();
     let entry = write_behind(&mut cluster, "failed");
-    cluster.observers.checkers.values.on_failed(NodeId(1), entry.version, &[]);
+    cluster.observers.checkers.values.on_failed(entry.version);
     assert_eq!(found(&mut cluster), ["KV-6"]);
+}
+
+#[test]
+fn duplicate_excuses_only_its_own_put() {
+    let mut cluster = cluster();
+    let entry = write_behind(&mut cluster, "repeated");
+    let version = entry.version;
+    let body = Body::Request(Request::Put {
+        epoch: cluster.world.topology.epoch(),
+        key: key(),
+        entry,
+        origin: Origin::Client,
+    });
+    let (from, to) = (NodeId(1), NodeId(2));
+    let envelope = Envelope { from, run: RunId(0), log: None, future: None, to, request_id: RequestId::Agent, body };
+    cluster.observers.observe(&cluster.world, Observation::Duplicated(&envelope));
+    cluster.observers.checkers.values.on_failed(version);
+    assert_eq!(found(&mut cluster), [""; 0]);
+
+    cluster.advance(Time(1));
+    let other = write_behind(&mut cluster, "failed");
+    cluster.observers.checkers.values.on_failed(other.version);
+    assert_eq!(found(&mut cluster), ["KV-6"]);
+}
+
+/// The joining node confirms a put after the client's answer, and that arrives after its join has aborted.
+#[test]
+fn aborted_joiner_is_not_holder() {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.start_add_node("joiner", 1.0).unwrap();
+    while cluster.world.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
+        assert!(cluster.step());
+    }
+    let effect = TrapEffect::Delay(Time(900_000));
+    cluster.set_trap(Trap { node: "joiner".to_owned(), message: "stored", nth: 1, effect }).unwrap();
+    cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
+    cluster.advance(Time(2_000));
+    cluster.kill("joiner").unwrap();
+    cluster.advance(Time(3_000_000));
+    let write = cluster.observers.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
+    assert!(cluster.world.members().len() == 2 && !write.confirmed().contains(NodeId(3)), "{:?}", write.confirmed());
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::world::*;
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
-use crate::cluster::check::convergence;
 use crate::server::redis::engine::{JobKind, RedisEngine};
 use crate::server::redis::keyspace::KeyQuery;
 use crate::server::redis::realtime::context::MAX_RUNNING;
@@ -26,7 +25,6 @@ fn virtual_time_follows_wall_clock() {
     assert_eq!(world.engine.stats().lag, Time(10 * Time::SECOND.0));
     world.turn();
     assert_eq!(world.engine.stats().lag, Time(0));
-    assert!(convergence::is_agreed(world.engine.reactor().cluster.world()));
 }
 
 #[test]

@@ -10,16 +10,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use kvsim::internals::protocol::envelope::{Body, Envelope, RequestId};
+use kvsim::internals::protocol::message::{Refusal, Reply};
+use kvsim::internals::rig::{Finding, Observer, WorldView, shown, shown_version};
+use kvsim::internals::storage::log::SyncPolicy;
+use kvsim::internals::types::{Epoch, Key, Level, NodeId, Time, Version};
+
 use super::Watcher;
 use super::availability::Impairment;
-use crate::cluster::check::Checkers;
-use crate::cluster::check::probes::Probe;
-use crate::cluster::check::rules::{Finding, shown, shown_version};
-use crate::cluster::world::World;
-use crate::protocol::envelope::{Body, Envelope, RequestId};
-use crate::protocol::message::{Refusal, Reply};
-use crate::storage::log::SyncPolicy;
-use crate::types::{Epoch, Key, Level, NodeId, Time, Version};
+use super::probes::Probe;
 
 /// The versions that one node has held and confirmed.
 #[derive(Debug, Default)]
@@ -56,6 +55,11 @@ impl Confirmations {
         known.ever = known.ever.max(version);
     }
 
+    /// Returns true if the node has ever held this version of `key`, or a newer one.
+    pub fn has_held(&self, key: &Key, version: Version) -> bool {
+        self.keys.get(key).is_some_and(|known| known.ever >= Some(version))
+    }
+
     /// Counts as synced every confirmation that has waited for a whole interval while the node was running.
     pub fn age(&mut self, running_since: Time, now: Time) {
         let is_synced = |at: Time| running_since.max(at).plus(SYNCED_WITHIN) <= now;
@@ -65,7 +69,7 @@ impl Confirmations {
         }
     }
 
-    fn confirm(&mut self, key: &Key, confirmation: Confirmation, world: &World) {
+    fn confirm(&mut self, key: &Key, confirmation: Confirmation, world: &WorldView) {
         let known = self.keys.entry(key.clone()).or_default();
         known.due = known.due.max(Some(confirmation));
         match world.config.sync {
@@ -81,35 +85,27 @@ impl Watcher {
     pub fn is_damaged(&self, node: NodeId) -> bool {
         self.confirmed.get(&node).is_some_and(|confirmations| confirmations.was_damaged)
     }
-}
 
-impl Checkers {
-    fn confirmations(&mut self, node: NodeId) -> Option<&mut Confirmations> {
-        Some(self.watcher.as_mut()?.confirmed.entry(node).or_default())
-    }
-
-    /// Returns true if `node` has ever held this version of `key`, or a newer one.
-    pub(super) fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool {
-        let known = self.watcher.as_ref().and_then(|watcher| watcher.confirmed.get(&node)?.keys.get(key));
-        known.is_some_and(|known| known.ever >= Some(version))
+    fn confirmations(&mut self, node: NodeId) -> &mut Confirmations {
+        self.confirmed.entry(node).or_default()
     }
 
     /// Checks a message that leaves a node, also one to itself: the node holds the versions that it confirms.
-    pub fn on_reply(&mut self, world: &World, envelope: &Envelope) {
+    pub fn on_reply(&mut self, world: &WorldView, envelope: &Envelope) {
         let Body::Answer(reply) = &envelope.body else { return };
         let (Ok(Reply::Stored { .. } | Reply::Absorbed { .. } | Reply::Done) | Err(_)) = reply else { return };
         let node = envelope.from;
         let request = (envelope.to, envelope.request_id);
 
-        // One answer can confirm many versions. Each pass borrows the watcher anew, since `lacks` needs all of `self`.
-        while let Some(watcher) = &mut self.watcher {
-            let confirmations = watcher.confirmed.entry(node).or_default();
+        // One answer can confirm many versions. Each pass borrows the confirmations anew, since `lacks` needs all of `self`.
+        loop {
+            let confirmations = self.confirmed.entry(node).or_default();
             if matches!(reply, Ok(Reply::Done)) {
                 if world.sound_replica(node).is_some() {
                     confirmations.has_lost_power = false;
                     if confirmations.has_noticed_damage && !world.has_lost_vote(node) {
                         (confirmations.was_damaged, confirmations.has_noticed_damage) = (false, false);
-                        watcher.last_loss = world.now;
+                        self.last_loss = world.now;
                     }
                 }
                 // After a `done`, a power loss may take nothing that was confirmed before, whatever the sync policy.
@@ -126,37 +122,36 @@ impl Checkers {
                 confirmations.confirm(&key, confirmation, world);
                 if self.lacks(world, node, &key, confirmation) {
                     let subject = format!("confirms a write of {}", shown(&key));
-                    self.violations.report(world, [missing_version("KV-2", world, node, subject, &key, version)]);
+                    self.findings.push(missing_version("KV-2", world, node, subject, &key, version));
                 }
-            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= watcher.floor {
+            } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= self.floor {
                 // A clear or a repair has overtaken the write. AV-1 needs to know that.
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
-                    watcher.overtaken.entry(operation).or_default().insert(version, world.now);
+                    self.overtaken.entry(operation).or_default().insert(version, world.now);
                 }
             }
         }
     }
 
     /// Returns true if a node lacks a version that was neither deleted, nor cleared, nor moved to another node.
-    fn lacks(&self, world: &World, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
+    fn lacks(&self, world: &WorldView, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
         let held = world.version_at(node, key);
         if held >= Some(version) {
             return false;
         }
-        let Some(watcher) = &self.watcher else { return false };
 
-        let is_deleted = self.acks.may_be_deleted_since(key, version, world.latest_clock());
+        let is_deleted = world.acks.may_be_deleted_since(key, version, world.latest_clock());
         let cleared_there = world.topology_at(node).map(|topology| topology.record().cleared_before);
         let is_cleared = Some(version) <= cleared_there || version <= world.topology.record().cleared_before;
         // A delete excuses only an absent key. With an older version in its place, a deleted value would be back.
         let is_gone = (held.is_none() && is_deleted) || is_cleared;
-        !is_gone && watcher.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
+        !is_gone && self.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
     }
 
     /// Notes that the power of a node has failed.
     pub fn on_power_loss(&mut self, node: NodeId) {
-        let Some(confirmations) = self.confirmations(node) else { return };
+        let confirmations = self.confirmations(node);
         confirmations.has_lost_power = true;
         confirmations.unsynced.clear();
         for known in confirmations.keys.values_mut() {
@@ -166,7 +161,7 @@ impl Checkers {
 
     /// Notes that the disk of a node without power was damaged.
     pub fn on_damage(&mut self, node: NodeId) {
-        let Some(confirmations) = self.confirmations(node) else { return };
+        let confirmations = self.confirmations(node);
         (confirmations.was_damaged, confirmations.has_noticed_damage) = (true, false);
         for known in confirmations.keys.values_mut() {
             known.due = None;
@@ -175,8 +170,8 @@ impl Checkers {
     }
 
     /// WAL-4 and KV-2: checks that a node which starts, or refuses to, has lost only what a fault may take.
-    pub fn on_restart(&mut self, world: &World, node: NodeId, found_damage: bool) {
-        let Some(confirmations) = self.confirmations(node) else { return };
+    pub fn on_restart(&mut self, world: &WorldView, node: NodeId, found_damage: bool) {
+        let confirmations = self.confirmations(node);
         confirmations.unanswered.clear();
         confirmations.has_noticed_damage = world.has_lost_vote(node);
 
@@ -185,33 +180,33 @@ impl Checkers {
         let has_lost_data = world.has_lost_vote(node) || (world.is_recovering(node) && !may_have_lost);
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
             let found = if found_damage { "a damaged log" } else { "that it has lost records" };
-            self.violations.report(world, [Finding::new("WAL-4", &[node], "restarts", found, INTACT_LOG)]);
+            self.findings.push(Finding::new("WAL-4", &[node], "restarts", found, INTACT_LOG));
         }
-        self.violations.report(world, self.losses_of(world, node));
+        self.findings.extend(self.losses_of(world, node));
     }
 
     /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do that.
-    pub fn on_rollback_noticed(&mut self, world: &World, node: NodeId) {
+    pub fn on_rollback_noticed(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::RollbackNoticed, 1);
-        let Some(confirmations) = self.confirmations(node) else { return };
+        let confirmations = self.confirmations(node);
         confirmations.has_noticed_damage = true;
         if !confirmations.was_damaged {
             let finding =
                 Finding::new("WAL-4", &[node], "hears from another node", "that its log was rolled back", INTACT_LOG);
-            self.violations.report(world, [finding]);
+            self.findings.push(finding);
         }
     }
 
     /// Returns the losses of a running node that no injected fault explains.
-    pub fn losses_of(&self, world: &World, node: NodeId) -> Vec<Finding> {
-        let (Some(watcher), Some(store)) = (&self.watcher, world.store(node)) else { return Vec::new() };
+    pub fn losses_of(&self, world: &WorldView, node: NodeId) -> Vec<Finding> {
+        let Some(store) = world.store(node) else { return Vec::new() };
         let mut findings = Vec::new();
-        if store.failure().is_some() && watcher.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
+        if store.failure().is_some() && self.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER {
             findings.push(Finding::new("WAL-6", &[node], "had no disk fault", "a stopped log", "a working one"));
         }
 
-        let Some(confirmations) = watcher.confirmed.get(&node) else { return findings };
+        let Some(confirmations) = self.confirmed.get(&node) else { return findings };
         for (key, known) in &confirmations.keys {
             if let Some(due) = known.due
                 && self.lacks(world, node, key, due)
@@ -226,63 +221,58 @@ impl Checkers {
 
     /// KV-1: checks a node that has lost data and answers reads again. It has recovered each write that a majority
     /// confirmed, unless another replica lost that too.
-    pub fn on_restored(&mut self, world: &World, node: NodeId) {
+    pub fn on_restored(&mut self, world: &WorldView, node: NodeId) {
         self.on_faults_changed(world);
         self.hit(Probe::Restored, 1);
-        if let Some(watcher) = &mut self.watcher {
-            watcher.election_history.forget_leader(node);
-        }
-        let (Some(watcher), Some(process)) = (&self.watcher, world.process(node)) else { return };
+        self.election_history.forget_leader(node);
+        let Some(process) = world.process(node) else { return };
 
-        let missing = self.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
+        let missing = world.acks.acked().filter(|(_, write)| write.at() < process.started).find(|(key, write)| {
             let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
             let owners = world.topology.replicas(key.token());
-            let keeps = |other: &NodeId| *other == node || !self.acks.may_have_lost(world, *other, key, write.version);
+            let keeps = |other: &NodeId| *other == node || !world.may_have_lost(*other, key, write.version);
             self.lacks(world, node, key, (write.version, epoch))
                 && owners.len() > 1
                 && owners.as_slice().iter().all(keeps)
-                && watcher.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
+                && self.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
         });
         let finding = missing.map(|(key, write)| {
             let subject = format!("counts as restored with the last acknowledged write of {}", shown(key));
             missing_version("KV-1", world, node, subject, key, write.version)
         });
-        self.violations.report(world, finding);
+        self.findings.extend(finding);
     }
 
     /// KV-1: checks that a forced removal loses only writes that one of the `dead` nodes had. `held` has the newest
     /// version of each key on the other nodes.
-    pub fn on_forced_removal(&mut self, world: &World, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
-        // Only the watcher knows which versions a node has ever held.
-        let Some(watcher) = &mut self.watcher else { return };
-        watcher.written_off.extend(dead);
+    pub fn on_forced_removal(&mut self, world: &WorldView, dead: &[NodeId], held: &BTreeMap<Key, Version>) {
+        self.written_off.extend(dead);
 
-        let mut live = self.acks.live(world.latest_clock());
+        let mut live = world.acks.live(world.latest_clock());
         let missing = live.find(|(key, write)| {
-            let explains = |&node: &NodeId| {
+            let explains = |node: NodeId| {
                 let cannot_give = dead.contains(&node) || world.sound_replica(node).is_none();
                 (cannot_give && self.has_held(node, key, write.version))
-                    || self.acks.may_have_lost(world, node, key, write.version)
+                    || world.may_have_lost(node, key, write.version)
             };
-            held.get(*key).copied() < self.acks.due(key) && !world.labels.keys().any(explains)
+            held.get(*key).copied() < world.acks.due(key) && !world.all_nodes_ever().any(explains)
         });
         let finding = missing.map(|(key, write)| {
             let subject = format!("is removed by force and never had the last write of {}", shown(key));
             let found = format!("{} on the other nodes", shown_version(held.get(key).copied()));
             Finding::new("KV-1", dead, subject, found, format!("version {} or newer", write.version))
         });
-        self.violations.report(world, finding);
+        self.findings.extend(finding);
     }
 
     /// HINT-1: checks that the target of a hint that counts as delivered has had its version.
-    pub fn on_hint_delivered(&mut self, world: &World, keeper: NodeId, hint: (NodeId, Key, Version)) {
+    pub fn on_hint_delivered(&mut self, keeper: NodeId, hint: (NodeId, Key, Version)) {
         self.hit(Probe::HintDelivered, 1);
         let (target, key, version) = hint;
         if !self.has_held(target, &key, version) {
             let subject = format!("counts a hint for {} as delivered", shown(&key));
             let found = format!("a replica that never had version {version}");
-            self.violations
-                .report(world, [Finding::new("HINT-1", &[keeper, target], subject, found, "one that had it")]);
+            self.findings.push(Finding::new("HINT-1", &[keeper, target], subject, found, "one that had it"));
         }
     }
 }
@@ -290,7 +280,7 @@ impl Checkers {
 /// Describes a node that does not hold `version` of `key`.
 fn missing_version(
     invariant: &'static str,
-    world: &World,
+    world: &WorldView,
     node: NodeId,
     subject: String,
     key: &Key,

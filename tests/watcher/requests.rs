@@ -18,13 +18,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::internals::protocol::envelope::{Envelope, RequestId};
+use kvsim::internals::protocol::message::Request;
+use kvsim::internals::rig::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::types::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+
 use super::Watcher;
 use super::values::replica_at_epoch;
-use crate::cluster::check::rules::{Finding, shown, shown_version};
-use crate::cluster::world::World;
-use crate::protocol::envelope::{Envelope, RequestId};
-use crate::protocol::message::Request;
-use crate::types::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 /// The invariant that a request violates, the found value and the expected one.
 type Objection = (&'static str, String, String);
@@ -42,8 +42,8 @@ pub(super) struct FloorHistory {
 
 impl FloorHistory {
     /// Returns the history for a watcher that is turned on now.
-    pub fn of(world: &World) -> FloorHistory {
-        let pieces = world.running().flat_map(|(.., process)| process.replica().store().floors(&[TokenRange::ALL]));
+    pub fn of(world: &WorldView) -> FloorHistory {
+        let pieces = world.processes().flat_map(|(_, process)| process.replica().store().floors(&[TokenRange::ALL]));
         FloorHistory { raised: pieces.map(|piece| (piece.floor, BTreeSet::new())).collect(), ..FloorHistory::default() }
     }
 
@@ -75,7 +75,7 @@ impl FloorHistory {
 
 impl Watcher {
     /// Checks a request that leaves its sender.
-    pub(super) fn check_request(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Finding> {
+    pub(super) fn check_request(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Finding> {
         let (invariant, found, expected) = self
             .wrong_epoch(world, sent.from, request)
             .or_else(|| self.wrong_leader(world, sent, request))
@@ -85,7 +85,7 @@ impl Watcher {
         Some(Finding::new(invariant, &[sent.from, sent.to], format!("sends '{}'", sent.name()), found, expected))
     }
 
-    fn wrong_epoch(&self, world: &World, sender: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_epoch(&self, world: &WorldView, sender: NodeId, request: &Request) -> Option<Objection> {
         let epoch = request.epoch();
         // A leader may act on its commit before it reports it. The report is checked too.
         let own = || Some(world.agent(sender)?.election().committed().record()).filter(|record| record.epoch == epoch);
@@ -98,7 +98,7 @@ impl Watcher {
         (!is_committed).then(|| ("RING-7", found(), "a committed one".to_owned()))
     }
 
-    fn wrong_leader(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Objection> {
+    fn wrong_leader(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Objection> {
         let RequestId::Change { change, .. } = sent.request_id else { return None };
         // A leader that has removed itself may be gone before its last messages leave.
         let term = world.agent(sent.from)?.election().hard_state().term;
@@ -143,7 +143,7 @@ impl Watcher {
         }
     }
 
-    fn wrong_content(&mut self, world: &World, to: NodeId, request: &Request) -> Option<Objection> {
+    fn wrong_content(&mut self, world: &WorldView, to: NodeId, request: &Request) -> Option<Objection> {
         let epoch = request.epoch();
         match request {
             Request::Absorb { floors, .. } | Request::Sync { floors, .. } => {
@@ -197,7 +197,7 @@ impl Watcher {
     /// Describes the reason why `node` may not take every key that it lacks at or below `floor` for deleted.
     fn early_floor(
         &self,
-        world: &World,
+        world: &WorldView,
         node: NodeId,
         epoch: Epoch,
         range: TokenRange,
@@ -218,7 +218,7 @@ impl Watcher {
         let intact = |owner| replica_at_epoch(world, owner, epoch).filter(|replica| is_whole(replica.id()));
         let replica = intact(node)?;
         // The range may join several that have other owners, so all nodes are looked at.
-        let others = world.nodes.keys().filter(|other| !self.written_off.contains(other));
+        let others = world.nodes().iter().filter(|other| !self.written_off.contains(other));
         others.filter_map(|other| intact(*other)).find_map(|other| {
             let covered =
                 other.store().versions(&[range], None, usize::MAX).0.into_iter().filter(|(_, it)| *it <= floor);
@@ -246,7 +246,7 @@ impl Watcher {
     }
 }
 
-fn too_many_keys(world: &World, request: &Request) -> Option<Objection> {
+fn too_many_keys(world: &WorldView, request: &Request) -> Option<Objection> {
     let keys = match request {
         Request::Entries { keys, .. } => keys.len(),
         Request::Absorb { entries, .. } => entries.len(),

@@ -1,22 +1,23 @@
 //! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use super::rules::{sentence, shown, shown_version};
-use super::watcher::believed;
-use crate::cluster::world::World;
-use crate::protocol::envelope::OperationId;
-use crate::ring::topology::TopologyRecord;
-use crate::storage::store::Store;
-use crate::types::{Entry, Key, NodeId, TokenRange, Version};
+use kvsim::cluster::Cluster;
+use kvsim::internals::protocol::envelope::OperationId;
+use kvsim::internals::rig::{Rig, WorldView, believed, sentence, shown, shown_version};
+use kvsim::internals::storage::store::Store;
+use kvsim::internals::topology::TopologyRecord;
+use kvsim::internals::types::{Entry, Key, NodeId, TokenRange, Version};
 
-/// Describes the first thing that background work has yet to do without the `absent` nodes.
-pub fn unfinished_work(world: &World, is_changing: bool, absent: &[String]) -> Option<String> {
+/// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
+/// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
+pub fn unfinished_work(cluster: &Cluster, absent: &[String]) -> Option<String> {
+    let world = &cluster.world_view();
     let present = present(world, absent);
-    unfinished_tasks(world, is_changing, absent)
-        .or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
+    unfinished_tasks(cluster, absent).or_else(|| present.iter().find_map(|node| difference(world, *node, &present)))
 }
 
 /// Like [`unfinished_work`], but the replicas may differ.
-pub fn unfinished_tasks(world: &World, is_changing: bool, absent: &[String]) -> Option<String> {
+pub fn unfinished_tasks(cluster: &Cluster, absent: &[String]) -> Option<String> {
+    let world = &cluster.world_view();
     let present = present(world, absent);
     if world.ring_members().is_empty() {
         // The last node has left, so there is nobody to elect.
@@ -25,7 +26,7 @@ pub fn unfinished_tasks(world: &World, is_changing: bool, absent: &[String]) -> 
     if !world.ready_leader().is_some_and(|leader| present.contains(&leader)) {
         return Some(sentence("the cluster", "no leader", "one"));
     }
-    if world.topology.stage().is_some() || (absent.is_empty() && is_changing) {
+    if world.topology.stage().is_some() || (absent.is_empty() && cluster.is_changing()) {
         return Some(sentence("the cluster", "an unfinished ring change", "none"));
     }
 
@@ -35,13 +36,13 @@ pub fn unfinished_tasks(world: &World, is_changing: bool, absent: &[String]) -> 
     present.iter().copied().find_map(work)
 }
 
-fn present(world: &World, absent: &[String]) -> Vec<NodeId> {
+fn present(world: &WorldView, absent: &[String]) -> Vec<NodeId> {
     let members = world.topology.record().members.iter();
     members.filter(|member| !absent.iter().any(|label| **label == *member.label)).map(|member| member.id).collect()
 }
 
 /// Describes a running replica that lacks the newest version of a key, if that version `is_due`. O(keys).
-pub fn stale_replica(world: &World, is_due: impl Fn(Version) -> bool) -> Option<String> {
+pub fn stale_replica(world: &WorldView, is_due: impl Fn(Version) -> bool) -> Option<String> {
     world.newest_versions(&[]).into_iter().filter(|(_, newest)| is_due(*newest)).find_map(|(key, newest)| {
         let is_stale = |node: &&NodeId| {
             let Some(replica) = world.sound_replica(**node) else { return false };
@@ -56,15 +57,24 @@ pub fn stale_replica(world: &World, is_due: impl Fn(Version) -> bool) -> Option<
     })
 }
 
+/// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
+pub fn is_at_rest(cluster: &Cluster) -> bool {
+    let world = cluster.world_view();
+    let all = || world.nodes().iter().copied();
+    let is_believed = |node| all().all(|observer| observer == node || world.is_believed_alive(observer, node));
+    let is_quiet = cluster.ring_change().is_none() && !world.has_slow_commit();
+    is_quiet && all().all(|node| world.is_settled(node) && is_believed(node))
+}
+
 /// Returns true if all nodes that are up have the same view of the membership.
-pub(crate) fn is_agreed(world: &World) -> bool {
+pub fn is_agreed(world: &WorldView) -> bool {
     let mut views = world.agents().map(|(_, agent)| believed(agent, world.monotonic()));
     views.next().is_none_or(|first| views.all(|view| view == first))
 }
 
 /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
 /// topology that one of them may still use.
-pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
+pub fn has_quorum_without(world: &WorldView, absent: &[String]) -> bool {
     let is_present = |node: &&NodeId| !absent.contains(&world.label(**node)) && !world.is_down(**node);
     let can_elect =
         |voters: &[NodeId]| voters.is_empty() || 2 * voters.iter().filter(is_present).count() > voters.len();
@@ -87,7 +97,7 @@ pub fn has_quorum_without(world: &World, absent: &[String]) -> bool {
 }
 
 /// Describes a running node that has an intent or a record of a transaction.
-pub fn unfinished_transaction(world: &World) -> Option<String> {
+pub fn unfinished_transaction(world: &WorldView) -> Option<String> {
     world.processes().find_map(|(node, process)| {
         let (key, _) = process.replica().store().unfinished().pop_first()?;
         Some(format!(
@@ -99,7 +109,12 @@ pub fn unfinished_transaction(world: &World) -> Option<String> {
 }
 
 /// Returns the found and the expected state of a node that has work left.
-fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<(&'static str, &'static str)> {
+fn work_of(
+    world: &WorldView,
+    node: NodeId,
+    present: &[NodeId],
+    absent: &[String],
+) -> Option<(&'static str, &'static str)> {
     let Some(process) = world.process(node) else { return Some(("it down", "it up")) };
     let replica = process.replica();
     // A sweep may wait for an absent node, and begin again.
@@ -115,7 +130,7 @@ fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -
         (replica.has_foreign_data(), "keys that it does not own", "them handed over"),
         (process.node.operations().any(must_end), "an unfinished operation", "none"),
         (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "undelivered hints", "none"),
-        (world.nodes.get(&node).is_some_and(|host| host.slow_until > world.now), "an unfinished commit", "none"),
+        (world.slow_until(node) > Some(world.now), "an unfinished commit", "none"),
     ];
     let broken = rules.into_iter().find_map(|(is_broken, found, expected)| is_broken.then_some((found, expected)));
     broken.or_else(|| {
@@ -124,7 +139,7 @@ fn work_of(world: &World, node: NodeId, present: &[NodeId], absent: &[String]) -
 }
 
 /// Returns true if more than half of a log is garbage, apart from its youngest segments.
-fn is_log_too_long(world: &World, node: NodeId, store: &Store) -> bool {
+fn is_log_too_long(world: &WorldView, node: NodeId, store: &Store) -> bool {
     let bytes = store.stats().log_bytes;
     let young = YOUNG_SEGMENTS * u64::from(world.config.segment_bytes);
     let live = || {
@@ -140,13 +155,13 @@ fn is_log_too_long(world: &World, node: NodeId, store: &Store) -> bool {
 }
 
 /// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
-fn has_future_floor(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+fn has_future_floor(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let floor = world.process(node).and_then(|process| process.replica().knows_deleted(key, version));
-    floor.is_some_and(|floor| world.nodes.keys().any(|node| floor.time > world.now_at(*node)))
+    floor.is_some_and(|floor| world.nodes().iter().any(|node| floor.time > world.now_at(*node)))
 }
 
 /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
-fn difference(world: &World, node: NodeId, present: &[NodeId]) -> Option<String> {
+fn difference(world: &WorldView, node: NodeId, present: &[NodeId]) -> Option<String> {
     all_entries(world.store(node)?).find_map(|(key, entry)| {
         let held_by = |other: NodeId| world.store(other).and_then(|store| store.peek(&key).ok()?);
         let differs = |other: &&NodeId| match held_by(**other) {
@@ -159,7 +174,7 @@ fn difference(world: &World, node: NodeId, present: &[NodeId]) -> Option<String>
             // drops its values at once.
             None if entry.value.is_none() && has_future_floor(world, **other, &key, entry.version) => false,
             // Only a repair with all nodes lets every replica drop what is deleted or has expired.
-            None => entry.visible(world.now).is_some() || present.len() == world.nodes.len(),
+            None => entry.visible(world.now).is_some() || present.len() == world.nodes().len(),
         };
 
         let replicas = world.topology.replicas(key.token()).as_slice().iter();

@@ -11,12 +11,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::check::rules::Finding;
-use crate::cluster::world::World;
-use crate::protocol::envelope::{Envelope, RequestId};
-use crate::protocol::hints::Hints;
-use crate::protocol::message::{Refusal, Reply, Request};
-use crate::types::{Epoch, NodeId, Time};
+use kvsim::internals::protocol::envelope::{Envelope, RequestId};
+use kvsim::internals::protocol::hints::Hints;
+use kvsim::internals::protocol::message::{Refusal, Reply, Request};
+use kvsim::internals::rig::{Finding, WorldView};
+use kvsim::internals::types::{Epoch, NodeId, Time};
 
 /// The hints that one process has sent.
 #[derive(Debug, Default)]
@@ -29,7 +28,7 @@ pub(super) struct HintTraffic {
 
 impl HintTraffic {
     /// Checks a request, if it is a hint.
-    pub fn on_sent(&mut self, world: &World, sent: &Envelope, request: &Request) -> Option<Finding> {
+    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope, request: &Request) -> Option<Finding> {
         let (RequestId::Hint { id, .. }, Request::Put { .. }) = (sent.request_id, request) else { return None };
         let hints = world.process(sent.from)?.node.hints();
         self.in_flight.insert(id, world.now);
@@ -47,7 +46,7 @@ impl HintTraffic {
     }
 
     /// Notes an answer that the keeper is about to handle.
-    pub fn on_answer(&mut self, world: &World, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+    pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
         let (RequestId::Hint { run, id }, Some(process)) = (envelope.request_id, world.process(envelope.to)) else {
             return;
         };
@@ -70,7 +69,7 @@ impl HintTraffic {
     }
 
     /// Checks that `keeper` has sent the hints that this event has made due.
-    pub fn after_event(&mut self, world: &World, keeper: NodeId) -> Option<Finding> {
+    pub fn after_event(&mut self, world: &WorldView, keeper: NodeId) -> Option<Finding> {
         std::mem::take(&mut self.due).into_iter().find_map(|(target, named)| {
             let process = world.process(keeper)?;
             let (hints, topology) = (process.node.hints(), process.replica().topology());
@@ -95,7 +94,7 @@ impl HintTraffic {
 }
 
 /// Checks the number of hints that `keeper` has.
-pub(super) fn check_capacity(world: &World, keeper: NodeId) -> Option<Finding> {
+pub(super) fn check_capacity(world: &WorldView, keeper: NodeId) -> Option<Finding> {
     let (kept, capacity) = (world.process(keeper)?.node.hints().counts().pending, world.config.hints.capacity);
     (kept > capacity as u64)
         .then(|| Finding::new("HINT-3", &[keeper], "keeps hints", kept, format!("at most {capacity}")))

@@ -16,19 +16,19 @@
 //! | `Progress` | the acceptance is on disk | ELECT-1 |
 //! | a commit, and its `Heartbeat` | a majority of the old and of the new voters has accepted it | ELECT-1 |
 //!
-//! The [`ElectionChecker`](crate::cluster::check::rules::election::ElectionChecker) checks the votes and acceptances on
+//! The [`ElectionChecker`](super::rules::election::ElectionChecker) checks the votes and acceptances on
 //! disk, and counts the votes. The rest is here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::internals::protocol::election::{Election, ElectionMessage, TopologyOrder};
+use kvsim::internals::protocol::envelope::Envelope;
+use kvsim::internals::rig::{Finding, WorldView};
+use kvsim::internals::topology::TopologyRecord;
+use kvsim::internals::types::{Epoch, NodeId, Time};
+
 use super::Watcher;
-use crate::cluster::check::disks::promises_on_disk;
-use crate::cluster::check::rules::Finding;
-use crate::cluster::world::World;
-use crate::protocol::election::{Election, ElectionMessage, TopologyOrder};
-use crate::protocol::envelope::Envelope;
-use crate::ring::topology::TopologyRecord;
-use crate::types::{Epoch, NodeId, Time};
+use super::disks::promises_on_disk;
 
 /// The found value and the expected one.
 type Mismatch = (String, String);
@@ -53,7 +53,7 @@ pub(super) struct ElectionHistory {
 
 impl ElectionHistory {
     /// Returns the history for a watcher that is turned on now.
-    pub fn of(world: &World) -> ElectionHistory {
+    pub fn of(world: &WorldView) -> ElectionHistory {
         let mut history = ElectionHistory::default();
         for (node, agent) in world.agents() {
             if let Some(accepted) = &agent.election().hard_state().accepted {
@@ -75,7 +75,7 @@ impl ElectionHistory {
     }
 
     /// Notes a message that `node` is about to handle.
-    pub fn on_receiving(&mut self, world: &World, node: NodeId, message: &ElectionMessage) {
+    pub fn on_receiving(&mut self, world: &WorldView, node: NodeId, message: &ElectionMessage) {
         match *message {
             ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. }
                 if term >= world.term_of(node) =>
@@ -91,7 +91,7 @@ impl ElectionHistory {
 
     fn objection(
         &self,
-        world: &World,
+        world: &WorldView,
         voter: NodeId,
         term: u64,
         prospective: u64,
@@ -120,7 +120,7 @@ impl Watcher {
     /// Checks an election message that leaves its sender.
     pub(super) fn check_election_step(
         &mut self,
-        world: &World,
+        world: &WorldView,
         sent: &Envelope,
         message: &ElectionMessage,
     ) -> Option<Finding> {
@@ -219,7 +219,7 @@ impl Watcher {
     /// Checks that enough voters have accepted a topology that the `leader` of `term` takes for committed.
     pub(super) fn check_commit(
         &mut self,
-        world: &World,
+        world: &WorldView,
         leader: NodeId,
         term: u64,
         record: &TopologyRecord,

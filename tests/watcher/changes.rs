@@ -8,18 +8,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::api::latency::Latency;
+use kvsim::internals::protocol::agent::ChangeId;
+use kvsim::internals::protocol::envelope::{Envelope, RequestId};
+use kvsim::internals::protocol::message::{Refusal, Reply};
+use kvsim::internals::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
+use kvsim::internals::rig::{Finding, WorldView};
+use kvsim::internals::types::{Epoch, NodeId, Time};
+
 use super::Watcher;
 use super::availability::Impairment;
 use super::votes::minority;
-use crate::api::latency::Latency;
-use crate::cluster::check::Checkers;
-use crate::cluster::check::rules::Finding;
-use crate::cluster::world::World;
-use crate::protocol::agent::ChangeId;
-use crate::protocol::envelope::{Envelope, RequestId};
-use crate::protocol::message::{Refusal, Reply};
-use crate::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
-use crate::types::{Epoch, NodeId, Time};
 
 /// The requests of the last change that one process has led.
 #[derive(Debug, Default)]
@@ -36,7 +35,7 @@ pub(super) struct ChangeTraffic {
 
 impl ChangeTraffic {
     /// Checks a request that leaves its sender.
-    pub fn on_sent(&mut self, world: &World, sent: &Envelope) -> Option<Finding> {
+    pub fn on_sent(&mut self, world: &WorldView, sent: &Envelope) -> Option<Finding> {
         let RequestId::Change { change, id, .. } = sent.request_id else { return None };
         if self.change != Some(change) {
             *self = ChangeTraffic { change: Some(change), ..ChangeTraffic::default() };
@@ -53,7 +52,7 @@ impl ChangeTraffic {
     }
 
     /// Notes an answer that is about to arrive.
-    pub fn on_answer(&mut self, world: &World, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+    pub fn on_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
         let RequestId::Change { change, id, .. } = envelope.request_id else { return };
         if self.change != Some(change) {
             return;
@@ -67,7 +66,7 @@ impl ChangeTraffic {
     }
 
     /// Checks the nodes that `leader` calls silent at the end of its change.
-    pub fn on_ended(&self, world: &World, leader: NodeId, outcome: &ChangeOutcome) -> Option<Finding> {
+    pub fn on_ended(&self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome) -> Option<Finding> {
         let has_failed = |node: &NodeId| {
             self.failed.contains(node)
                 || self.open.values().any(|(to, first, _)| to == node && is_overdue(world, *first))
@@ -89,14 +88,14 @@ impl ChangeTraffic {
     }
 }
 
-fn is_overdue(world: &World, sent: Time) -> bool {
+fn is_overdue(world: &WorldView, sent: Time) -> bool {
     world.has_passed(sent, world.config.agents.change_timeout)
 }
 
 impl Watcher {
     /// Checks the fence of the newest topology, whose successor `leader` has just committed.
-    pub(super) fn check_fence(&self, world: &World, leader: NodeId) -> Option<Finding> {
-        let (topology, epoch) = (&world.topology, world.topology.epoch());
+    pub(super) fn check_fence(&self, world: &WorldView, leader: NodeId) -> Option<Finding> {
+        let (topology, epoch) = (world.topology, world.topology.epoch());
         // The answers may have come before the watcher was turned on.
         self.moves.record(Epoch(epoch.0.checked_sub(1)?))?;
         if self.moves.record(epoch.next()).is_none() || self.moves.is_abort(epoch.next()) {
@@ -111,12 +110,9 @@ impl Watcher {
         let (found, expected) = sets.find_map(|owners| minority(owners.as_slice(), "owners fenced", has_confirmed))?;
         Some(Finding::new("MOVE-4", &[leader], format!("ends the stage of epoch {}", epoch.0), found, expected))
     }
-}
 
-impl Checkers {
     /// Checks the nodes that `leader` has called silent in a change that began at the time `started`.
-    pub fn check_silence(&mut self, world: &World, leader: NodeId, outcome: &ChangeOutcome, started: Time) {
-        let Some(watcher) = &self.watcher else { return };
+    pub fn check_silence(&mut self, world: &WorldView, leader: NodeId, outcome: &ChangeOutcome, started: Time) {
         let silent = match outcome {
             ChangeOutcome::Aborted { silent } => *silent,
             ChangeOutcome::Complete(moved) => {
@@ -125,10 +121,10 @@ impl Checkers {
             }
         };
 
-        let is_calm = world.faults.delay_nothing() && world.network_sound_since().is_some_and(|since| since < started);
+        let is_calm = world.faults_delay_nothing() && world.network_sound_since().is_some_and(|since| since < started);
         let was_sound = |node| {
             let faults = [Impairment::Absent(node), Impairment::Disk(node), Impairment::Recovering(node)];
-            world.process(node).is_some() && watcher.impairments.ended(&faults) < started
+            world.process(node).is_some() && self.impairments.ended(&faults) < started
         };
         // The last node is also called silent if it stays because it has data.
         let has_peers = world.topology.nodes().len() > 1;
@@ -141,7 +137,7 @@ impl Checkers {
                 "no fault",
                 "one during the change",
             );
-            self.violations.report(world, [finding]);
+            self.findings.push(finding);
         }
     }
 }

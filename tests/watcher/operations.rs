@@ -16,17 +16,17 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::api::latency::Latency;
+use kvsim::internals::node::{ClientAnswer, ClientOp};
+use kvsim::internals::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
+use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
+use kvsim::internals::protocol::operation::{
+    FailureReason, MissingReplicas, NodeList, Outcome, Unavailable, WIDEN_AFTER,
+};
+use kvsim::internals::rig::{Finding, PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version};
+use kvsim::internals::types::{Entry, Epoch, Level, NodeId, Replicas, Time, Version};
+
 use super::Watcher;
-use crate::api::latency::Latency;
-use crate::cluster::check::Checkers;
-use crate::cluster::check::rules::{Finding, is_majority, needed, shortfall, shown, shown_version};
-use crate::cluster::world::World;
-use crate::cluster::world::clients::PendingClient;
-use crate::node::{ClientAnswer, ClientOp};
-use crate::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
-use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::protocol::operation::{FailureReason, MissingReplicas, NodeList, Outcome, Unavailable, WIDEN_AFTER};
-use crate::types::{Entry, Epoch, Level, NodeId, Replicas, Time, Version};
 
 /// The messages of one operation so far.
 #[derive(Debug, Default)]
@@ -62,41 +62,35 @@ enum Question {
 /// What a check has found, and what it has expected.
 type Mismatch = (String, String);
 
-impl Checkers {
+impl Watcher {
     /// Begins to note the messages of an operation.
-    pub fn begin_exchange(&mut self, world: &World, id: OperationId, client: &PendingClient) {
-        if let Some(watcher) = &mut self.watcher {
-            watcher.exchanges.insert(
-                id,
-                Exchange {
-                    began_well: is_all_well(world, client),
-                    epoch: client.epoch,
-                    started: world.now,
-                    has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
-                    ..Exchange::default()
-                },
-            );
-        }
+    pub fn begin_exchange(&mut self, world: &WorldView, id: OperationId, client: &PendingClient) {
+        let exchange = Exchange {
+            began_well: is_all_well(world, client),
+            epoch: client.epoch,
+            started: world.now,
+            has_steps: matches!(client.request.op, ClientOp::Transaction(_)),
+            ..Exchange::default()
+        };
+        self.exchanges.insert(id, exchange);
     }
 
     /// Notes that a request has met an intent.
     pub fn on_blocked(&mut self, id: OperationId) {
-        if let Some(exchange) = self.watcher.as_mut().and_then(|watcher| watcher.exchanges.get_mut(&id)) {
+        if let Some(exchange) = self.exchanges.get_mut(&id) {
             exchange.has_steps = true;
         }
     }
 
     /// Forgets the messages of an operation whose client has its answer, or has given up.
     pub fn end_exchange(&mut self, id: OperationId) {
-        if let Some(watcher) = &mut self.watcher {
-            watcher.exchanges.remove(&id);
-        }
+        self.exchanges.remove(&id);
     }
 
     /// Notes an answer that a coordinator is about to handle.
-    pub fn note_answer(&mut self, world: &World, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
+    pub fn note_answer(&mut self, world: &WorldView, envelope: &Envelope, answer: &Result<Reply, Refusal>) {
         if let RequestId::Task { operation, task, attempt, .. } = envelope.request_id
-            && let Some(exchange) = self.watcher.as_mut().and_then(|watcher| watcher.exchanges.get_mut(&operation))
+            && let Some(exchange) = self.exchanges.get_mut(&operation)
         {
             exchange.answers.push((envelope.from, (task, attempt), answer.clone()));
             exchange.answered_at = world.now;
@@ -104,16 +98,15 @@ impl Checkers {
     }
 
     /// Checks the answer to a client.
-    pub fn check_outcome(&mut self, world: &World, answer: &ClientAnswer, client: &PendingClient) {
-        let Some(watcher) = &self.watcher else { return };
-        let Some(exchange) = watcher.exchanges.get(&answer.operation).filter(|it| !it.has_steps) else { return };
+    pub fn check_outcome(&mut self, world: &WorldView, answer: &ClientAnswer, client: &PendingClient) {
+        let Some(exchange) = self.exchanges.get(&answer.operation).filter(|it| !it.has_steps) else { return };
 
         if answer.is_update {
             let subject = format!("ends an update of {}", shown(&client.request.key));
-            let wrong = watcher.wrong_update(exchange, answer);
+            let wrong = self.wrong_update(exchange, answer);
             let finding =
                 wrong.map(|(found, wanted)| Finding::new("KV-14", &[client.coordinator], subject, found, wanted));
-            return self.violations.report(world, finding);
+            return self.findings.extend(finding);
         }
 
         let wrong_field = || match &answer.outcome {
@@ -128,29 +121,27 @@ impl Checkers {
             Err(_) => None,
         };
         let wrong =
-            watcher.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
+            self.wrong_plan(answer, client).or_else(wrong_field).or_else(|| exchange.wrong_existed(answer, client));
         let found = (wrong.map(|wrong| ("KV-13", wrong)))
             .or_else(|| Some(("KV-14", exchange.wrong_votes(answer)?)))
             .or_else(|| Some(("KV-6", wrong_refusal(world, answer, client)?)))
             .or_else(|| Some(("AV-3", exchange.wrong_cost(world, answer, client)?)));
         if let Some((invariant, (found, expected))) = found {
             let subject = format!("answers a client about {}", shown(&client.request.key));
-            self.violations.report(world, [Finding::new(invariant, &[client.coordinator], subject, found, expected)]);
+            self.findings.push(Finding::new(invariant, &[client.coordinator], subject, found, expected));
         }
     }
-}
 
-impl Watcher {
     /// Notes a request of an operation, and checks that no timer has sent it without need.
     pub(super) fn check_operation_request(
         &mut self,
-        world: &World,
+        world: &WorldView,
         sent: &Envelope,
         request: &Request,
     ) -> Option<Finding> {
         let RequestId::Task { operation, task, attempt, .. } = sent.request_id else { return None };
         let (exchange, client) =
-            (self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?, world.clients.open.get(&operation)?);
+            (self.exchanges.get_mut(&operation).filter(|it| !it.has_steps)?, world.client(operation)?);
         let was_idle = exchange.requests.len() == exchange.answers.len();
         let question = match request {
             Request::Get { .. } => Question::Value,
@@ -247,11 +238,11 @@ impl Watcher {
 
 impl Exchange {
     /// Returns true if nothing has kept the operation from its shortest path.
-    fn is_well(&self, world: &World, client: &PendingClient) -> bool {
+    fn is_well(&self, world: &WorldView, client: &PendingClient) -> bool {
         let is_undisturbed = world.network_sound_since().is_some_and(|since| since < client.started);
         self.began_well
             && is_undisturbed
-            && world.faults.last_disruption < client.started
+            && world.last_disruption() < client.started
             && !self.has_refusal()
             && is_all_well(world, client)
     }
@@ -456,7 +447,7 @@ impl Exchange {
         }
     }
 
-    fn wrong_missing(&self, world: &World, client: &PendingClient, missing: &MissingReplicas) -> Option<Mismatch> {
+    fn wrong_missing(&self, world: &WorldView, client: &PendingClient, missing: &MissingReplicas) -> Option<Mismatch> {
         let has_given = |node: NodeId, reason: FailureReason| {
             self.answers.iter().any(|(from, _, answer)| *from == node && reason_in(answer) == Some(reason))
         };
@@ -481,7 +472,7 @@ impl Exchange {
         }
     }
 
-    fn wrong_cost(&self, world: &World, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+    fn wrong_cost(&self, world: &WorldView, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
         // The read of a delete may have become an update.
         if !self.is_well(world, client) || self.prepared.is_some() {
             return None;
@@ -521,7 +512,12 @@ fn too_few_votes(voters: &NodeList, mut sets: impl Iterator<Item = Replicas>) ->
 }
 
 /// Describes a request that goes against the coordinator's view of the `owners`.
-fn wrong_first_request(world: &World, sent: &Envelope, client: &PendingClient, owners: Replicas) -> Option<Mismatch> {
+fn wrong_first_request(
+    world: &WorldView,
+    sent: &Envelope,
+    client: &PendingClient,
+    owners: Replicas,
+) -> Option<Mismatch> {
     let is_alive = |node: NodeId| world.is_believed_alive(sent.from, node);
     let (alive, quorum) =
         (owners.as_slice().iter().filter(|node| is_alive(**node)).count(), needed(client.request.level, &owners));
@@ -536,7 +532,7 @@ fn wrong_first_request(world: &World, sent: &Envelope, client: &PendingClient, o
 }
 
 /// Describes a refusal for too few live replicas that the coordinator's own view does not support.
-fn wrong_refusal(world: &World, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
+fn wrong_refusal(world: &WorldView, answer: &ClientAnswer, client: &PendingClient) -> Option<Mismatch> {
     let Err(Unavailable::TooFewAlive(set)) = answer.outcome else { return None };
     let alive =
         set.replicas.as_slice().iter().filter(|node| world.is_believed_alive(client.coordinator, **node)).count();
@@ -558,13 +554,13 @@ fn reason_in(answer: &Result<Reply, Refusal>) -> Option<FailureReason> {
 }
 
 /// Returns true if nothing is lost or delayed, the ring stands still, and the coordinator knows that the replicas are sound.
-fn is_all_well(world: &World, client: &PendingClient) -> bool {
-    let config = &world.config;
+fn is_all_well(world: &WorldView, client: &PendingClient) -> bool {
+    let config = world.config;
     let is_sound = |node: &NodeId| {
         let is_current = world.sound_replica(*node).is_some_and(|replica| replica.topology_epoch() == client.epoch);
         is_current && world.is_readable(*node) && world.is_believed_alive(client.coordinator, *node)
     };
-    world.faults.delay_nothing()
+    world.faults_delay_nothing()
         && config.latency == Latency::NETWORK
         && !config.rare_branches
         && !config.asks_all_once

@@ -1,20 +1,27 @@
 //! Each precondition of a message gets a message that breaks it, from a node of a healthy cluster.
 
+use kvsim::api::HealScope;
+use kvsim::cluster::{Trap, TrapEffect};
+use kvsim::internals::node::NodeEvent;
+use kvsim::internals::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
+use kvsim::internals::protocol::membership::MembershipEvent;
+use kvsim::internals::protocol::message::{Refusal, Reply};
+use kvsim::internals::protocol::ring_change::ChangeOutcome;
+use kvsim::internals::protocol::witness::{LogClaim, LogMark};
+use kvsim::internals::rig::{ChangeKind, SimEvent};
+use kvsim::internals::types::{RangeDigest, RangeFloor};
+
 use super::*;
-use crate::cluster::world::observation::{ChangeKind, Observation, Sink};
-use crate::protocol::agent::{ChangeId, LeaderTask};
-use crate::protocol::election::TopologyOrder;
-use crate::protocol::membership::MembershipEvent;
-use crate::protocol::message::{Origin, Refusal, Reply};
-use crate::protocol::ring_change::ChangeOutcome;
-use crate::protocol::witness::{LogClaim, LogMark};
-use crate::types::{Entry, RangeDigest, RangeFloor};
 
 const NODES: [NodeId; 3] = [A, B, NodeId(3)];
 const FUTURE: Version = Version { time: Time(u64::MAX / 2), ..Version::ZERO };
 
 struct Scene {
     cluster: Cluster,
+    /// The settings that the watcher is shown.
+    config: ClusterConfig,
+    /// The watcher is shown a time that is this much later than the true one.
+    ahead: Time,
     leader: NodeId,
     follower: NodeId,
     term: u64,
@@ -28,10 +35,12 @@ struct Scene {
 impl Scene {
     fn new() -> Scene {
         let cluster = cluster();
-        let world = &cluster.world;
+        let world = cluster.world_view();
         let leader = world.ready_leader().unwrap();
-        let key = world.live_keys(A).swap_remove(0);
+        let key = world.versions_at(A).into_keys().next().unwrap();
         Scene {
+            config: cluster.config().clone(),
+            ahead: Time(0),
             leader,
             follower: NODES.into_iter().find(|node| *node != leader).unwrap(),
             term: world.term_of(leader),
@@ -43,8 +52,17 @@ impl Scene {
         }
     }
 
+    fn with_watcher<T>(&mut self, act: impl FnOnce(&mut Watcher, &WorldView) -> T) -> T {
+        with_watcher(&mut self.cluster, |watcher, world| {
+            let mut shown = *world;
+            shown.config = &self.config;
+            shown.now = world.now.plus(self.ahead);
+            act(watcher, &shown)
+        })
+    }
+
     fn observe(&mut self, observation: Observation) {
-        self.cluster.observers.checkers.observe(&self.cluster.world, observation);
+        self.with_watcher(|watcher, world| watcher.on_observation(world, observation));
     }
 
     fn send(&mut self, from: NodeId, to: NodeId, body: Body) {
@@ -80,20 +98,16 @@ impl Scene {
     /// Asserts that the last violation since the last call is of `invariant`, and has `words`.
     #[track_caller]
     fn finds(&mut self, invariant: &str, words: &str) {
-        let found = std::mem::take(&mut self.cluster.observers.checkers.violations.0);
-        assert!(found.last().is_some_and(|(_, it)| it.starts_with(invariant) && it.contains(words)), "{found:?}");
+        let found = self.with_watcher(take_findings);
+        assert!(found.last().is_some_and(|it| it.starts_with(invariant) && it.contains(words)), "{found:?}");
     }
 
     /// Returns the committed topology at another epoch, and with other voters.
     fn topology(&self, epoch: Epoch, voters: &[NodeId]) -> Arc<Topology> {
-        let mut record = self.cluster.world.topology.record().clone();
+        let mut record = self.cluster.world_view().topology.record().clone();
         (record.epoch, record.voters) = (epoch, voters.to_vec());
         Arc::new(Topology::new(record))
     }
-}
-
-fn envelope(from: NodeId, to: NodeId, body: Body) -> Envelope {
-    Envelope { from, run: RunId(0), log: None, future: None, to, request_id: RequestId::Agent, body }
 }
 
 #[test]
@@ -118,14 +132,15 @@ fn pre_vote_needs_a_new_term_a_current_candidate_and_no_leader() {
 fn campaign_needs_pre_votes() {
     let mut scene = Scene::new();
     let Scene { leader, follower, term, .. } = scene;
-    scene.cluster.kill(&scene.cluster.world.label(leader)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().label(leader)).unwrap();
     scene.cluster.advance(Time(5_000_000));
-    let next = scene.cluster.world.ready_leader().unwrap();
-    assert!(scene.cluster.world.term_of(follower) > term && caught(&scene.cluster).is_empty());
+    let next = scene.cluster.world_view().ready_leader().unwrap();
+    assert!(scene.cluster.world_view().term_of(follower) > term && caught(&scene.cluster).is_empty());
 
-    let watcher = scene.cluster.observers.checkers.watcher.as_mut().unwrap();
-    watcher.election_history = ElectionHistory::default();
-    let finding = watcher.check_campaign(next, scene.cluster.world.agent(next).unwrap().election()).unwrap();
+    let finding = scene.with_watcher(|watcher, world| {
+        watcher.election_history = ElectionHistory::default();
+        watcher.check_campaign(next, world.agent(next).unwrap().election()).unwrap()
+    });
     assert!(finding.what.ends_with("found 1 of 3 pre-votes, expected 2"), "{finding:?}");
 }
 
@@ -177,7 +192,7 @@ fn commit_needs_a_majority_of_old_and_new_voters() {
     let newest = TopologyOrder { term, epoch: epoch.next() };
     scene.elect(follower, leader, ElectionMessage::Progress { term, newest });
     let topology = scene.topology(epoch.next(), &[follower]);
-    scene.cluster.observers.checkers.on_committed(&scene.cluster.world, leader, &topology);
+    scene.with_watcher(|watcher, world| watcher.on_committed(world, leader, &topology));
     scene.finds("ELECT-1", "found 1 of 3 acceptances, expected 2");
 }
 
@@ -223,7 +238,7 @@ fn floor_needs_equal_owners() {
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world.store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    scene.cluster.world_view().store(owner).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
 
@@ -240,7 +255,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     let get = Request::Version { epoch, key: key.clone() };
     let version =
         |version| Ok(Reply::Version { token: key.token(), version, floor: Version::ZERO, ballot: Version::ZERO });
-    let held = scene.cluster.world.version_at(owner, &key);
+    let held = scene.cluster.world_view().version_at(owner, &key);
 
     scene.answer(owner, Request::Restored { epoch: Epoch(1) }, Ok(Reply::Done));
     scene.finds("RING-6", "found epoch 1");
@@ -250,19 +265,19 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
     let change = ChangeId { term: 1, number: 0 };
     let request_id = RequestId::Change { run: RunId(0), change, id: 0, receiver: Some(RunId(0)) };
     scene.receive(&Envelope { request_id, ..envelope(leader, owner, Body::Request(Request::Restored { epoch })) });
-    scene.cluster.observers.checkers.after_event(&scene.cluster.world, owner, false);
+    scene.with_watcher(|watcher, world| watcher.after_event(world, owner, false));
     scene.finds("KV-1", "an earlier run");
 
-    let condition = scene.cluster.world.process(owner).unwrap().replica().condition();
+    let condition = scene.cluster.world_view().process(owner).unwrap().replica().condition();
     scene.send(owner, leader, Body::Answer(Ok(Reply::Fenced { epoch: epoch.next(), condition })));
     scene.finds("KV-2", "on its disk");
 
-    scene.cluster.world.process(owner).unwrap().replica().mark_recovering().unwrap();
+    scene.cluster.world_view().process(owner).unwrap().replica().mark_recovering().unwrap();
     scene.answer(owner, get.clone(), version(held));
     scene.finds("KV-3", "has lost data");
 
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world.store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
+    scene.cluster.world_view().store(owner).unwrap().put(epoch, &key, &tombstone).unwrap();
     scene.answer(owner, get, version(Some(FUTURE)));
     scene.finds("KV-3", "only staged");
 }
@@ -270,7 +285,7 @@ fn reply_needs_the_epoch_the_run_and_the_data() {
 #[test]
 fn refusal_needs_a_cause() {
     let mut scene = Scene::new();
-    let (epoch, topology) = (scene.epoch, Arc::clone(&scene.cluster.world.topology));
+    let (epoch, topology) = (scene.epoch, Arc::clone(scene.cluster.world_view().topology));
     let refusals = [
         Refusal::Stale { topology },
         Refusal::Behind { epoch },
@@ -287,21 +302,11 @@ fn refusal_needs_a_cause() {
 #[test]
 fn version_is_issued_once() {
     let mut scene = Scene::new();
+    let key = scene.key.clone();
     for _ in 0..2 {
-        scene.cluster.observers.checkers.check_new_version(&scene.cluster.world, A, &scene.key, FUTURE);
+        scene.with_watcher(|watcher, world| watcher.check_new_version(world, A, &key, FUTURE));
     }
     scene.finds("KV-10", "found two writes");
-}
-
-#[test]
-fn duplicate_excuses_only_its_own_put() {
-    let mut scene = Scene::new();
-    let entry = Entry::new(None, FUTURE, None);
-    let put = Request::Put { epoch: scene.epoch, key: scene.key.clone(), entry, origin: Origin::Client };
-    scene.observe(Observation::Duplicated(&envelope(A, B, Body::Request(put))));
-    let values = &mut scene.cluster.observers.checkers.values;
-    assert_eq!(values.on_failed(A, FUTURE, &[B]), None);
-    assert!(values.on_failed(A, Version { counter: 1, ..FUTURE }, &[B]).is_some());
 }
 
 #[test]
@@ -313,7 +318,7 @@ fn put_reply_matches_the_store() {
         let entry = Entry::new(None, version, None);
         Request::Put { epoch, key: key.clone(), entry, origin: Origin::Client }
     };
-    let held = scene.cluster.world.version_at(owner, &key).unwrap();
+    let held = scene.cluster.world_view().version_at(owner, &key).unwrap();
     let older = Version { time: Time(1), ..held };
     for (version, answer, invariant, words) in [
         (
@@ -335,8 +340,8 @@ fn put_reply_matches_the_store() {
 fn next_stage_needs_the_fence() {
     let mut cluster = cluster();
     cluster.start_add_node("d", 1.0).unwrap();
-    while cluster.world.topology.stage() != Some(Stage::Copying) {
-        cluster.observers.checkers.watcher.as_mut().unwrap().fenced.clear();
+    while cluster.world_view().topology.stage() != Some(Stage::Copying) {
+        with_watcher(&mut cluster, |watcher, _| watcher.fenced.clear());
         cluster.step();
     }
     assert_eq!(caught(&cluster), ["MOVE-4"]);
@@ -350,7 +355,7 @@ fn silence_needs_a_fault() {
     scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
     scene.finds("AV-2", "calls the second silent");
 
-    scene.cluster.kill(&scene.cluster.world.label(follower)).unwrap();
+    scene.cluster.kill(&scene.cluster.world_view().label(follower)).unwrap();
     scene.observe(Observation::ChangeEnded { leader, kind: ChangeKind::Add, outcome: &outcome, started });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
@@ -362,12 +367,12 @@ fn event_about_a_peer_needs_its_cause() {
     let report =
         |scene: &mut Scene, event| scene.observe(Observation::Reported { node: A, event: &NodeEvent::Agent(event) });
     let suspected = AgentEvent::Membership(MembershipEvent::Suspected { node: B, phi: 9.0 });
-    scene.cluster.observers.checkers.watcher.as_mut().unwrap().is_timer = true;
+    scene.with_watcher(|watcher, _| watcher.is_timer = true);
     report(&mut scene, suspected);
     for (event, invariant, words) in [
         (AgentEvent::Membership(MembershipEvent::Died { node: B }), "MEM-2", "found it suspect for 0 us"),
         (
-            AgentEvent::Membership(Refuted { node: B, incarnation: 2 }),
+            AgentEvent::Membership(MembershipEvent::Refuted { node: B, incarnation: 2 }),
             "MEM-6",
             "found it down before, expected suspect",
         ),
@@ -388,14 +393,31 @@ fn gossip_heartbeat_and_trust_need_their_causes() {
     scene.receive(&Envelope { log: Some(LogClaim { first, synced: first }), ..fetch });
     scene.finds("KV-3", "found a log that ends at record 1 of epoch 1");
 
-    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
-    scene.cluster.observers.checkers.watcher.as_mut().unwrap().is_timer = true;
+    scene.ahead = Time::SECOND;
+    scene.with_watcher(|watcher, _| watcher.is_timer = true);
     scene.elect(leader, follower, ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     scene.finds("ELECT-3", "found 1 of 3 recent answers");
 
-    scene.cluster.world.process(A).unwrap().replica().mark_recovering().unwrap();
+    scene.cluster.world_view().process(A).unwrap().replica().mark_recovering().unwrap();
     scene.send(A, B, Body::Agent(AgentMessage::Gossip { bytes: Arc::new([]), leader: None }));
     scene.finds("MEM-6", "gossips about itself");
+}
+
+/// Leaves `keeper` with a hint for node A, which it believes alive.
+fn keep_hint(cluster: &mut Cluster, keeper: NodeId, key: &Key) {
+    let label = cluster.world_view().label(keeper);
+    cluster.partition(&[vec![label.clone()], vec!["a".to_owned()]], false).unwrap();
+    let options = RequestOptions { level: Some(Level::One), via: Some(label.clone()), ..RequestOptions::default() };
+    cluster.put(key.bytes(), b"again", &options).unwrap();
+    while cluster.world_view().process(keeper).unwrap().node.hints().counts().pending == 0 {
+        assert!(cluster.step());
+    }
+
+    cluster.heal(HealScope::All);
+    cluster.set_trap(Trap { node: label, message: "hint", nth: 1, effect: TrapEffect::Lose }).unwrap();
+    while !cluster.world_view().is_believed_alive(keeper, A) {
+        assert!(cluster.step());
+    }
 }
 
 #[test]
@@ -403,24 +425,23 @@ fn hints_obey_limits_and_leave_promptly() {
     let mut scene = Scene::new();
     let (epoch, key) = (scene.epoch, scene.key.clone());
     let keeper = scene.stranger;
-    let entry = scene.cluster.world.entry_at(A, &key).flatten().unwrap();
-    let node = &mut scene.cluster.world.process_mut(keeper).unwrap().node;
-    let run = node.run();
-    node.hints_mut().keep(A, key.clone(), entry.clone(), Time::NEVER);
-    let id = node.hints().counts().created;
+    keep_hint(&mut scene.cluster, keeper, &key);
+    let node = &scene.cluster.world_view().process(keeper).unwrap().node;
+    let (run, id) = (node.run(), node.hints().counts().created);
+    let entry = scene.cluster.world_view().entry_at(A, &key).flatten().unwrap();
     let message = |from, to, body| Envelope { request_id: RequestId::Hint { run, id }, ..envelope(from, to, body) };
 
-    let topology = Arc::clone(&scene.cluster.world.topology);
+    let topology = Arc::clone(scene.cluster.world_view().topology);
     for (topology, words) in
         [(scene.topology(epoch.next(), &NODES), "is told of a newer ring"), (topology, "none in flight")]
     {
         scene.receive(&message(A, keeper, Body::Answer(Err(Refusal::Stale { topology }))));
-        scene.cluster.observers.checkers.after_event(&scene.cluster.world, keeper, false);
+        scene.with_watcher(|watcher, world| watcher.after_event(world, keeper, false));
         scene.finds("HINT-3", words);
     }
 
     let put = Body::Request(Request::Put { epoch, key: key.clone(), entry, origin: Origin::Hint });
-    (scene.cluster.world.config.limits.hint_window, scene.cluster.world.config.hints.capacity) = (0, 0);
+    (scene.config.limits.hint_window, scene.config.hints.capacity) = (0, 0);
     scene.observe(Observation::Sent { envelope: &message(keeper, A, put), number: 0 });
     scene.finds("HINT-3", "found 1 in flight, expected at most 0");
     let event = NodeEvent::Hint { target: A, key, operation: None, end: None };
@@ -434,7 +455,7 @@ fn floor_needs_former_owners_to_hand_over() {
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let ranges: Arc<[TokenRange]> = [TokenRange::single(scene.key.token())].into();
     let tombstone = Entry::new(None, FUTURE, None);
-    scene.cluster.world.store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
+    scene.cluster.world_view().store(stranger).unwrap().put(epoch, &scene.key, &tombstone).unwrap();
     scene.promise(1, &ranges, &Ok(Reply::Done));
     scene.promise(2, &ranges, &Ok(Reply::Done));
     scene.send(leader, owner, Body::Request(Request::RaiseFloor { epoch, ranges, version: FUTURE }));
@@ -459,7 +480,7 @@ fn transfer_request_needs_owner_and_page_size() {
     let Scene { leader, epoch, owner, stranger, .. } = scene;
     let key = scene.key.clone();
     let ranges: Arc<[TokenRange]> = [TokenRange::single(key.token())].into();
-    scene.cluster.world.config.limits.page_keys = 1;
+    scene.config.limits.page_keys = 1;
     for (to, request, invariant, words) in [
         (stranger, Request::Page { epoch, ranges: ranges.clone(), after: None, values: true }, "RING-6", "not own"),
         (stranger, Request::Floors { epoch, ranges: ranges.clone() }, "RING-6", "not own"),
@@ -503,7 +524,7 @@ fn transfer_reply_matches_the_store() {
     let Scene { epoch, owner, .. } = scene;
     let key = scene.key.clone();
     let ranges: Arc<[TokenRange]> = [TokenRange::ALL].into();
-    let entry = scene.cluster.world.entry_at(owner, &key).flatten().unwrap();
+    let entry = scene.cluster.world_view().entry_at(owner, &key).flatten().unwrap();
     let page = Request::Page { epoch, ranges: ranges.clone(), after: None, values: false };
     let absorbed = Reply::Absorbed { arrived: 1, fresh: 1, bytes: 6, fresh_bytes: 6, applied: 0 };
     for (request, reply, invariant, words) in [
@@ -543,7 +564,7 @@ fn transfer_reply_matches_the_store() {
 fn timer_must_let_the_node_rest() {
     let mut scene = Scene::new();
     for _ in 0..=1_000 {
-        scene.cluster.world.now = scene.cluster.now().plus(Time(1));
+        scene.ahead = scene.ahead.plus(Time(1));
         scene.observe(Observation::Playing(&SimEvent::Timer { node: A, generation: 1 }));
     }
     scene.finds("AV-2", "never rests");
@@ -565,7 +586,7 @@ fn resend_and_silence_need_their_time() {
         NodeEvent::Agent(AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Aborted { silent: follower } });
     scene.observe(Observation::Reported { node: leader, event: &ended });
     scene.finds("AV-2", "only answers in time");
-    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
+    scene.ahead = Time::SECOND;
     scene.observe(Observation::Reported { node: leader, event: &ended });
     assert_eq!(caught(&scene.cluster), [""; 0]);
 }
@@ -579,7 +600,7 @@ fn heartbeat_before_unsent_proposal_is_not_judged() {
     let earlier = AgentMessage::Election(ElectionMessage::Propose { term, topology, former: Vec::new() });
     let heartbeat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: Some(epoch) });
     let mut knowledge = PeerKnowledge::default();
-    knowledge.on_sent(&scene.cluster.world, leader, &earlier, false);
-    scene.cluster.world.now = scene.cluster.now().plus(Time::SECOND);
-    assert_eq!(knowledge.on_sent(&scene.cluster.world, leader, &heartbeat, true), None);
+    scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &earlier, false));
+    scene.ahead = Time::SECOND;
+    assert_eq!(scene.with_watcher(|_, world| knowledge.on_sent(world, leader, &heartbeat, true)), None);
 }

@@ -11,15 +11,15 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::internals::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
+use kvsim::internals::protocol::election::ElectionMessage;
+use kvsim::internals::protocol::envelope::{Body, Envelope};
+use kvsim::internals::protocol::membership::{MemberState, MembershipEvent};
+use kvsim::internals::protocol::witness::LogMark;
+use kvsim::internals::rig::{Finding, WorldView};
+use kvsim::internals::types::{Epoch, NodeId, RunId, Time};
+
 use super::votes::{minority, voter_sets};
-use crate::cluster::check::rules::Finding;
-use crate::cluster::world::World;
-use crate::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
-use crate::protocol::election::ElectionMessage;
-use crate::protocol::envelope::{Body, Envelope};
-use crate::protocol::membership::{MemberState, MembershipEvent};
-use crate::protocol::witness::LogMark;
-use crate::types::{Epoch, NodeId, RunId, Time};
 
 /// What one process has learned of its peers.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub(super) struct PeerKnowledge {
 
 impl PeerKnowledge {
     /// Checks a message that the node is about to trust.
-    pub fn on_receiving(&mut self, world: &World, envelope: &Envelope) -> Option<Finding> {
+    pub fn on_receiving(&mut self, world: &WorldView, envelope: &Envelope) -> Option<Finding> {
         let Envelope { from, to, run, log, .. } = *envelope;
         if matches!(envelope.body, Body::Agent(AgentMessage::Election(ElectionMessage::Progress { .. }))) {
             self.progress_at.insert(from, world.now);
@@ -61,7 +61,13 @@ impl PeerKnowledge {
     }
 
     /// Checks a message of an agent that leaves its node, perhaps `by_timer`.
-    pub fn on_sent(&mut self, world: &World, node: NodeId, message: &AgentMessage, by_timer: bool) -> Option<Finding> {
+    pub fn on_sent(
+        &mut self,
+        world: &WorldView,
+        node: NodeId,
+        message: &AgentMessage,
+        by_timer: bool,
+    ) -> Option<Finding> {
         match message {
             AgentMessage::Gossip { .. } => check_self_report(world, node),
             AgentMessage::Election(ElectionMessage::Propose { term, topology, .. }) => {
@@ -88,7 +94,13 @@ impl PeerKnowledge {
     }
 
     /// Checks an event that the agent of `observer` reports, perhaps `by_timer`.
-    pub fn on_event(&mut self, world: &World, observer: NodeId, event: &AgentEvent, by_timer: bool) -> Option<Finding> {
+    pub fn on_event(
+        &mut self,
+        world: &WorldView,
+        observer: NodeId,
+        event: &AgentEvent,
+        by_timer: bool,
+    ) -> Option<Finding> {
         use MemberState::{Down, Left, Suspect, Up};
         let event = match event {
             AgentEvent::Membership(event) => *event,
@@ -126,7 +138,7 @@ impl PeerKnowledge {
     }
 }
 
-fn check_self_report(world: &World, node: NodeId) -> Option<Finding> {
+fn check_self_report(world: &WorldView, node: NodeId) -> Option<Finding> {
     let process = world.process(node)?;
     let report = process.agent().membership().self_report(node);
     let (told, own) =
@@ -138,7 +150,7 @@ fn check_self_report(world: &World, node: NodeId) -> Option<Finding> {
     })
 }
 
-fn check_task(world: &World, leader: NodeId, task: LeaderTask) -> Option<Finding> {
+fn check_task(world: &WorldView, leader: NodeId, task: LeaderTask) -> Option<Finding> {
     let health = |node| Some(world.agent(leader)?.membership().self_report(node).condition);
     let (node, name, has_cause) = match task {
         LeaderTask::HandOff(node) => (node, "hand-off", health(node)?.has_foreign_data),

@@ -14,13 +14,13 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
+use kvsim::internals::protocol::envelope::{Envelope, RequestId};
+use kvsim::internals::protocol::message::{Refusal, Reply, Request};
+use kvsim::internals::rig::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::types::{Epoch, ErrorCode, Key, NodeId, TokenRange, Version};
+
 use super::Watcher;
-use crate::cluster::check::disks::epoch_on_disk;
-use crate::cluster::check::rules::{Finding, shown, shown_version};
-use crate::cluster::world::World;
-use crate::protocol::envelope::{Envelope, RequestId};
-use crate::protocol::message::{Refusal, Reply, Request};
-use crate::types::{Epoch, ErrorCode, Key, NodeId, TokenRange, Version};
+use super::disks::epoch_on_disk;
 
 /// The request that a replica is serving, and the facts that decide its answer.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) struct Serving {
 
 impl Serving {
     /// Returns the facts about a request that is about to be served.
-    pub fn of(world: &World, envelope: &Envelope, request: &Request) -> Option<Serving> {
+    pub fn of(world: &WorldView, envelope: &Envelope, request: &Request) -> Option<Serving> {
         let node = envelope.to;
         let process = world.process(node)?;
         let replica = process.replica();
@@ -96,7 +96,7 @@ impl Serving {
         Some(Finding::new(invariant, &[self.node], format!("serves '{}'", self.name), found, expected))
     }
 
-    fn check_refusal(&self, world: &World, refusal: &Refusal) -> Option<Finding> {
+    fn check_refusal(&self, world: &WorldView, refusal: &Refusal) -> Option<Finding> {
         let (asked, own) = self.epochs;
         let (is_true, reason) = match refusal {
             Refusal::Stale { topology } => (asked < topology.epoch(), "an older epoch"),
@@ -119,7 +119,7 @@ impl Serving {
     }
 
     /// Returns true if this is a put at or below both the `named` floor and one that the replica has.
-    fn is_below(&self, world: &World, named: Version) -> bool {
+    fn is_below(&self, world: &WorldView, named: Version) -> bool {
         let (Some((key, version)), Some(process)) = (&self.put, world.process(self.node)) else { return false };
         let pieces = process.replica().store().floors(&[TokenRange::single(key.token())]);
         let cleared = process.replica().topology().record().cleared_before;
@@ -127,7 +127,7 @@ impl Serving {
         *version <= own.min(named)
     }
 
-    fn check_stored(&self, world: &World, reply: &Reply) -> Option<Finding> {
+    fn check_stored(&self, world: &WorldView, reply: &Reply) -> Option<Finding> {
         let ((key, version), Reply::Stored { newer, .. }) = (self.put.as_ref()?, reply) else { return None };
         let held = world.version_at(self.node, key).filter(|held| held > version);
         let subject = || format!("names the version that hides {version} of {}", shown(key));
@@ -135,7 +135,7 @@ impl Serving {
             .then(|| Finding::new("KV-10", &[self.node], subject(), shown_version(*newer), shown_version(held)))
     }
 
-    fn check_read(&self, world: &World, reply: &Reply) -> Option<Finding> {
+    fn check_read(&self, world: &WorldView, reply: &Reply) -> Option<Finding> {
         let key = self.read.as_ref()?;
         let sent = match reply {
             Reply::Value { entry, .. } => entry.as_ref().map(|entry| entry.version),
@@ -158,7 +158,7 @@ impl Watcher {
     /// Checks an answer that leaves a replica.
     pub(super) fn check_answer(
         &mut self,
-        world: &World,
+        world: &WorldView,
         sent: &Envelope,
         answer: &Result<Reply, Refusal>,
     ) -> Option<Finding> {
@@ -177,7 +177,7 @@ impl Watcher {
         })
     }
 
-    fn check_fenced(&mut self, world: &World, node: NodeId, epoch: Epoch) -> Option<Finding> {
+    fn check_fenced(&mut self, world: &WorldView, node: NodeId, epoch: Epoch) -> Option<Finding> {
         // Reading a disk is slow, so each epoch is checked only once.
         if self.fenced.get(&node) >= Some(&epoch) {
             return None;
@@ -189,7 +189,7 @@ impl Watcher {
     }
 }
 
-fn check_log_refusal(world: &World, node: NodeId, refusal: &Refusal) -> Option<Finding> {
+fn check_log_refusal(world: &WorldView, node: NodeId, refusal: &Refusal) -> Option<Finding> {
     let describe = |is_full| if is_full { "a full disk" } else { "a stopped log" };
     let failure = world.log_error(node).map(|error| error.code() == ErrorCode::DiskFull);
     let found = failure.map_or("a sound log", describe);

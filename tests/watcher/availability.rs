@@ -14,49 +14,47 @@
 
 use std::collections::BTreeMap;
 
-use super::{Watcher, belief_bound};
-use crate::api::latency::Latency;
-use crate::api::{DiskFault, Fault};
-use crate::cluster::check::Checkers;
-use crate::cluster::check::probes::Probe;
-use crate::cluster::check::rules::{Finding, asked, shown};
-use crate::cluster::world::World;
-use crate::node::ClientAnswer;
-use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
-use crate::types::{Epoch, NodeId, Replicas, Time};
+use kvsim::api::latency::Latency;
+use kvsim::api::{DiskFault, Fault};
+use kvsim::internals::node::ClientAnswer;
+use kvsim::internals::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
+use kvsim::internals::rig::{Finding, WorldView, asked, shown};
+use kvsim::internals::types::{Epoch, NodeId, Replicas, Time};
 
-impl Checkers {
+use super::Watcher;
+use super::probes::Probe;
+
+impl Watcher {
     /// Checks the answer to an operation that its coordinator got at the time `started`, when it knew `epoch`.
     pub fn check_available(
         &mut self,
-        world: &World,
+        world: &WorldView,
         coordinator: NodeId,
         answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
-        let Some(watcher) = &self.watcher else { return };
         // The limits on loss and latency assume that an operation has a second for its retries.
         if world.config.timeout < Time::SECOND {
             return;
         }
 
         // These are the excuses for an overtaken write; see the caveats of this module.
-        let overtaken = watcher.overtaken.get(&answer.operation);
+        let overtaken = self.overtaken.get(&answer.operation);
         let is_overtaken =
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
         let half_time = started.plus(Time(world.config.timeout.0 / 2));
         let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
-        let was_held_up = || world.faults.clock_set_back > half_time && was_refused_late();
+        let was_held_up = || world.clock_set_back() > half_time && was_refused_late();
 
         let hedges_in_time = world.config.resends.hedge.is_some_and(|hedge| hedge <= MAX_HEDGE);
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
-                self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults.are_off()));
+                self.hit(Probe::ServedDespiteFaults, u64::from(!world.faults_are_off()));
                 return;
             }
             Ok(Outcome::Contended { .. }) => return,
-            _ if watcher.is_contended(answer.operation) => return,
+            _ if self.is_contended(answer.operation) => return,
             Ok(Outcome::Indeterminate(_)) if began_with_read(answer) && !hedges_in_time => return,
             Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
@@ -66,7 +64,7 @@ impl Checkers {
 
         // The operation has failed. That is a violation if all that it needed was in order before it began; or, if it has
         // used all its time, early enough for the retries.
-        let impairments = &watcher.impairments;
+        let impairments = &self.impairments;
         let has_timed_out = world.has_passed(started, world.config.timeout);
         let has_retried = has_timed_out && impairments.ended(&[Impairment::Degraded]) < half_time;
         let reachable_by = if has_retried { half_time } else { started };
@@ -81,29 +79,26 @@ impl Checkers {
             .present_since(world, coordinator)
             .max(impairments.ended(&[Impairment::RolledBack(coordinator)]));
         let is_able = able_since < started && impairments.ended(&[Impairment::Network]) < reachable_by;
-        if is_able && watcher.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
+        if is_able && self.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
             let kind = if answer.is_write { "write" } else { "read" };
             let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
             let subject = format!("{how} {operation} that began at {} us", started.0);
             let expected = "success, since it could reach enough replicas";
-            self.violations.report(world, [Finding::new("AV-1", &[coordinator], subject, "an error", expected)]);
+            self.findings.push(Finding::new("AV-1", &[coordinator], subject, "an error", expected));
         }
     }
 
     /// Notes that a fault or a process has begun or ended.
-    pub fn on_faults_changed(&mut self, world: &World) {
-        let Some(watcher) = &mut self.watcher else { return };
+    pub fn on_faults_changed(&mut self, world: &WorldView) {
         // Confirmations age first: once a node counts as impaired, the time for which it has run is no longer known.
-        for (node, confirmations) in &mut watcher.confirmed {
-            confirmations.age(watcher.impairments.running_since(world, *node), world.now);
+        for (node, confirmations) in &mut self.confirmed {
+            confirmations.age(self.impairments.running_since(world, *node), world.now);
         }
-        watcher.impairments.update(world);
+        self.impairments.update(world);
     }
-}
 
-impl Watcher {
     /// AV-2: checks that a node does not spin: its timer must do the work for which it woke up.
-    pub(in crate::cluster::check) fn check_timer(&mut self, world: &World, node: NodeId) -> Option<Finding> {
+    pub fn check_timer(&mut self, world: &WorldView, node: NodeId) -> Option<Finding> {
         let (last, count) = self.timer_bursts.entry(node).or_default();
         // A timer that is still due fires again in the next microsecond.
         *count = if world.now.since(*last) <= Time(1) { count.saturating_add(1) } else { 0 };
@@ -148,14 +143,14 @@ impl Impairments {
     }
 
     /// Returns the time since which `node` has run at full speed on a sound disk.
-    fn running_since(&self, world: &World, node: NodeId) -> Time {
-        let slow_until = world.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
+    fn running_since(&self, world: &WorldView, node: NodeId) -> Time {
+        let slow_until = world.slow_until(node).unwrap_or(Time::NEVER);
         self.present_since(world, node).max(slow_until)
     }
 
     /// Like [`Impairments::running_since`], but the node may be a little slow.
-    fn present_since(&self, world: &World, node: NodeId) -> Time {
-        if world.nodes.contains_key(&node) {
+    fn present_since(&self, world: &WorldView, node: NodeId) -> Time {
+        if world.nodes().contains(&node) {
             self.ended(&[Impairment::Absent(node), Impairment::Disk(node)])
         } else {
             Time::NEVER
@@ -163,7 +158,7 @@ impl Impairments {
     }
 
     /// Returns the time since which the coordinator of an operation could reach `replica`.
-    fn reachable_since(&self, world: &World, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
+    fn reachable_since(&self, world: &WorldView, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
         let reachable = self.present_since(world, replica).max(self.ended(&cuts));
         if answer.outcome.is_ok() {
@@ -171,7 +166,7 @@ impl Impairments {
         }
         // A refusal goes by the coordinator's view, which is wrong only after gossip has had time to correct it.
         let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
-        reachable.max(gossip).max(self.present_since(world, coordinator)).plus(belief_bound(world))
+        reachable.max(gossip).max(self.present_since(world, coordinator)).plus(world.belief_bound())
     }
 
     /// Returns the time since which `replica` has had no reason to refuse an operation. One that refuses is not asked again.
@@ -181,23 +176,22 @@ impl Impairments {
         recovered.max(self.ended(&[Impairment::RolledBack(replica), Impairment::Disk(replica)]))
     }
 
-    fn update(&mut self, world: &World) {
-        let network = &world.network;
-        let mut lasting: Vec<Impairment> = network.cuts.iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
+    fn update(&mut self, world: &WorldView) {
+        let mut lasting: Vec<Impairment> = world.cuts().iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
         let mut add_if = |is_on: bool, impairment: Impairment| {
             if is_on {
                 lasting.push(impairment);
             }
         };
-        let (loss, latency) = (network.drop.probability, network.latency());
+        let (loss, latency) = (world.loss_rate(), world.latency());
         let max_delay_ms = if loss > 0.0 { FAST_MS } else { TOLERATED_MS };
         add_if(loss > MAX_LOSS || !is_within(latency, max_delay_ms), Impairment::Network);
         add_if(loss > 0.0 || !is_within(latency, FAST_MS), Impairment::Degraded);
-        add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
+        add_if(loss > 0.0 || world.damage_rate() > 0.0, Impairment::Gossip);
         let tolerated_factor = if loss == 0.0 && *latency == Latency::NETWORK { TOLERATED_FACTOR } else { 1.0 };
-        for (&node, host) in world.nodes.iter() {
+        for &node in world.nodes() {
             let disk = Impairment::Disk(node);
-            add_if(host.process.is_none(), Impairment::Absent(node));
+            add_if(world.is_down(node), Impairment::Absent(node));
             // Healing the disk does not revive a log that has failed, so then this lasts until the process ends.
             add_if(world.log_error(node).is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(world.has_lost_vote(node), Impairment::RolledBack(node));
@@ -216,8 +210,8 @@ impl Impairments {
         // Every impairment ends. Those that still last are then set back to `NEVER`.
         for (impairment, ended) in self.ended.iter_mut().filter(|(_, ended)| **ended == Time::NEVER) {
             // A commit that began on a slow node takes all its time.
-            let host = if let Impairment::Absent(node) = impairment { world.nodes.get(node) } else { None };
-            *ended = host.map_or(world.now, |host| host.slow_until.max(world.now));
+            let slow_until = if let Impairment::Absent(node) = impairment { world.slow_until(*node) } else { None };
+            *ended = slow_until.unwrap_or_default().max(world.now);
         }
         self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
     }

@@ -3,15 +3,21 @@
 //! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
 //! and Antithesis' "sometimes" assertions ask the same of a simulation.
 //!
-//! Caveat: they count only what a run of the cluster shows. The tests of [`storage`](crate::storage) try a crash at each
+//! Caveat: they count only what a run of the cluster shows. The tests of `storage` try a crash at each
 //! step of the disk.
 
-use super::Checkers;
-use crate::cluster::world::World;
-use crate::cluster::world::trap::{Trap, TrapEffect};
-use crate::protocol::message::Refusal;
-use crate::ring::topology::Stage;
-use crate::types::{Key, NodeId, named_enum};
+use std::collections::BTreeMap;
+
+use kvsim::cluster::{Trap, TrapEffect};
+use kvsim::internals::named_enum;
+use kvsim::internals::protocol::hints::HintOutcome;
+use kvsim::internals::protocol::message::Refusal;
+use kvsim::internals::rig::WorldView;
+use kvsim::internals::topology::Stage;
+use kvsim::internals::types::{Key, NodeId, Version};
+
+use super::Watcher;
+use super::convergence::stale_replica;
 
 named_enum! {
     /// A situation that the simulation has to reach.
@@ -75,7 +81,7 @@ named_enum! {
         ForeignCoordinator = "coordinator without a copy",
         /// The voters agreed to clear all data.
         Cleared = "data cleared",
-        /// A [trap](crate::cluster::Trap) killed a node.
+        /// A [`Trap`] killed a node.
         CrashAtMessage = "crash at a chosen message",
         /// A trap lost a message.
         ChosenMessageLost = "chosen message lost",
@@ -100,18 +106,32 @@ named_enum! {
     }
 }
 
-impl Checkers {
+impl Watcher {
+    /// Returns the number of hits of each probe that has any.
+    pub fn all_probes(&self, world: &WorldView) -> BTreeMap<Probe, u64> {
+        // The cluster counts these anyway, so they are not hit one by one.
+        let counted = [
+            (Probe::ReadRepair, world.read_repairs()),
+            (Probe::HintExpired, world.hint_counts().ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, world.hint_counts().ended(HintOutcome::NoRoom)),
+            (Probe::Cleared, u64::from(world.topology.record().cleared_before > Version::ZERO)),
+            (Probe::LostToSkew, world.lost_to_skew()),
+            (Probe::StaleAtOne, world.stale_reads()),
+            (Probe::QueueFull, world.queue_counts().overflowed),
+            (Probe::RequestShed, world.queue_counts().shed),
+        ];
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(self.probes.clone()).collect()
+    }
+
     pub fn hit(&mut self, probe: Probe, count: u64) {
-        // A probe without a hit gets no entry, so that `Cluster::probes` leaves it out.
-        if count > 0
-            && let Some(watcher) = &mut self.watcher
-        {
-            *watcher.probes.entry(probe).or_default() += count;
+        // A probe without a hit gets no entry, so that `all_probes` leaves it out.
+        if count > 0 {
+            *self.probes.entry(probe).or_default() += count;
         }
     }
 
     /// Counts the situation in which the process of `node` is about to die.
-    pub fn probe_crash(&mut self, world: &World, node: NodeId) {
+    pub fn probe_crash(&mut self, world: &WorldView, node: NodeId) {
         let Some(process) = world.process(node) else { return };
         self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
         match world.topology.stage() {
@@ -136,10 +156,18 @@ impl Checkers {
     }
 
     /// Counts a coordinator that is no replica of its key.
-    pub fn probe_coordinator(&mut self, world: &World, coordinator: NodeId, key: &Key) {
-        if self.watcher.is_some() && !world.topology.is_replica(coordinator, key.token()) {
+    pub fn probe_coordinator(&mut self, world: &WorldView, coordinator: NodeId, key: &Key) {
+        if !world.topology.is_replica(coordinator, key.token()) {
             self.hit(Probe::ForeignCoordinator, 1);
         }
+    }
+
+    /// Counts the situation in which the ring change of the newest topology begins to copy.
+    pub fn probe_copying(&mut self, world: &WorldView) {
+        let record = world.topology.record();
+        let Some((Stage::Copying, next)) = &record.change else { return };
+        self.hit(Probe::UnequalAtCopying, u64::from(stale_replica(world, |_| true).is_some()));
+        self.hit(Probe::SeveralLeave, u64::from(next.len() + 1 < record.members.len()));
     }
 
     /// Counts a trap that has sprung.

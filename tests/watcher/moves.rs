@@ -2,36 +2,35 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::internals::node::{ClientAnswer, Replica};
+use kvsim::internals::protocol::message::Request;
+use kvsim::internals::rig::{Finding, WorldView};
+use kvsim::internals::topology::{Stage, Topology};
+use kvsim::internals::types::{Epoch, Key, Level, NodeId, TokenRange, Version};
+
 use super::Watcher;
+use super::disks::durable_versions;
+use super::rules::QuorumClaim;
 use super::values::{claim, replica_at_epoch};
-use crate::cluster::check::Checkers;
-use crate::cluster::check::ack_history::AckHistory;
-use crate::cluster::check::disks::durable_versions;
-use crate::cluster::check::rules::{Finding, QuorumClaim};
-use crate::cluster::world::World;
-use crate::node::{ClientAnswer, Replica};
-use crate::protocol::message::Request;
-use crate::ring::topology::{Stage, Topology};
-use crate::types::{Epoch, Key, Level, NodeId, TokenRange, Version};
 
 /// A version that a quorum of the old owners held when copying began; its holders then, each with its generation.
 pub(super) type VersionToCopy = (Key, Version, BTreeMap<NodeId, u64>);
 
-impl Checkers {
+impl Watcher {
     /// MOVE-1: checks a write that a coordinator is about to acknowledge.
-    pub fn on_acknowledged(&mut self, world: &World, coordinator: NodeId, answer: &ClientAnswer) {
-        let (Some(watcher), Some(entry)) = (&mut self.watcher, &answer.written) else { return };
+    pub fn on_acknowledged(&mut self, world: &WorldView, coordinator: NodeId, answer: &ClientAnswer) {
+        let Some(entry) = &answer.written else { return };
         let write = claim(coordinator, answer, entry.version);
         let QuorumClaim { key, version, epoch, .. } = write;
 
         // A clear or a repair may have deleted it since the node confirmed it.
         let is_deleted =
-            |replica: &Replica| Some(version) <= watcher.floor && replica.knows_deleted(key, version).is_some();
+            |replica: &Replica| Some(version) <= self.floor && replica.knows_deleted(key, version).is_some();
         // A new owner drops a version below its donor's floor when it inherits that floor as a promise. The old owners
         // confirm such a version only if all of them have it or a newer one, so the copy brings the key back.
         let awaits_copy = |replica: &Replica| {
             let promises = replica.store().floors(&[TokenRange::single(key.token())]);
-            Some(version) <= watcher.floor
+            Some(version) <= self.floor
                 && replica.topology().stage() == Some(Stage::Copying)
                 && !answer.planned.replicas.contains(replica.id())
                 && promises.iter().any(|piece| version <= piece.promised)
@@ -41,19 +40,17 @@ impl Checkers {
         let holds = |node| {
             let is_sound =
                 |replica| has_version(world, node, key, version) || is_deleted(replica) || awaits_copy(replica);
-            replica_at_epoch(world, node, epoch).is_none_or(is_sound)
-                || self.acks.may_have_lost(world, node, key, version)
+            replica_at_epoch(world, node, epoch).is_none_or(is_sound) || world.may_have_lost(node, key, version)
         };
 
-        let findings = watcher.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
-        self.violations.report(world, findings);
+        let findings = self.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
+        self.findings.extend(findings);
     }
 
     /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to drop.
-    pub fn before_request(&mut self, world: &World, node: NodeId, request: &Request) {
-        let Some(watcher) = &mut self.watcher else { return };
+    pub fn before_request(&mut self, world: &WorldView, node: NodeId, request: &Request) {
         if let Request::Promise { version, .. } = request {
-            watcher.floor = watcher.floor.max(Some(*version));
+            self.floor = self.floor.max(Some(*version));
         }
 
         let Request::Discard { epoch, ranges } = request else { return };
@@ -61,64 +58,58 @@ impl Checkers {
         let on_disk = durable_versions(world);
         for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
             let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
-            self.violations.report(world, watcher.check_dropped(world, &self.acks, copy, |node| on_disk(node, &key)));
+            let found = self.check_dropped(world, copy, |node| on_disk(node, &key));
+            self.findings.extend(found);
         }
     }
-}
 
-impl Watcher {
     /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
-    pub(super) fn on_stage(&mut self, world: &World, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
+    pub(super) fn on_stage(&mut self, world: &WorldView, topology: &Topology) -> Vec<Finding> {
         let epoch = topology.epoch();
         // The list lasts for one epoch, so an aborted change leaves nothing for the next one.
         let to_copy = std::mem::take(&mut self.to_copy);
         match topology.stage() {
             Some(Stage::Copying) => {
-                self.note_versions_to_copy(world, acks, topology);
+                self.note_versions_to_copy(world, topology);
                 Vec::new()
             }
-            Some(Stage::ReadBoth) => self.check_copied(world, acks, epoch, to_copy),
+            Some(Stage::ReadBoth) => self.check_copied(world, epoch, to_copy),
             _ => Vec::new(),
         }
     }
 
     /// Notes the acknowledged versions that a quorum of the old owners holds. A forced removal does not ask the dead.
-    fn note_versions_to_copy(&mut self, world: &World, acks: &AckHistory, topology: &Topology) {
+    fn note_versions_to_copy(&mut self, world: &WorldView, topology: &Topology) {
         let epoch = topology.epoch();
         let can_give = |node| world.sound_replica(node).is_some() && !topology.record().dead.contains(&node);
-        for (key, write) in acks.acked() {
+        for (key, write) in world.acks.acked() {
             let holds = |node| can_give(node) && has_version(world, node, key, write.version);
             if self.moves.is_to_be_copied(epoch, key.token(), holds) {
-                let holders = world.nodes.iter().filter(|(node, _)| holds(**node));
-                let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
+                let holders = world.nodes().iter().copied().filter(|node| holds(*node));
+                let holders = holders.filter_map(|node| Some((node, world.generation(node)?))).collect();
                 self.to_copy.push((key.clone(), write.version, holders));
             }
         }
     }
 
     /// MOVE-2: checks that a quorum of the new owners holds each version that was to be copied.
-    fn check_copied(
-        &mut self,
-        world: &World,
-        acks: &AckHistory,
-        epoch: Epoch,
-        to_copy: Vec<VersionToCopy>,
-    ) -> Vec<Finding> {
+    fn check_copied(&mut self, world: &WorldView, epoch: Epoch, to_copy: Vec<VersionToCopy>) -> Vec<Finding> {
         let on_disk = durable_versions(world);
         let mut findings = Vec::new();
         for (key, version, holders) in to_copy {
-            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else { continue };
+            let Some(write) = world.acks.newest(&key).filter(|write| !write.is_gone(world.latest_clock())) else {
+                continue;
+            };
             let had = |node| write.confirmed().contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
                 has_version(world, node, &key, version)
-                    || (world.sound_replica(node).is_none()
-                        && (had(node) || acks.may_have_lost(world, node, &key, version)))
+                    || (world.sound_replica(node).is_none() && (had(node) || world.may_have_lost(node, &key, version)))
                     || (world.is_down(node) && on_disk(node, &key) >= Some(version))
             };
 
             // A version that was never committed ends with its process. KV-2 checks what a restart may take.
-            let is_same_process = |node| holders.get(&node) == world.nodes.get(&node).map(|host| &host.generation);
+            let is_same_process = |node| holders.get(&node).copied() == world.generation(node);
             let has_kept = |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
             if self.moves.is_to_be_copied(epoch, key.token(), has_kept) {
                 findings.extend(self.moves.on_copied(epoch, key.token(), version, holds));
@@ -130,8 +121,7 @@ impl Watcher {
     /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on a node's disk.
     pub(super) fn check_dropped(
         &mut self,
-        world: &World,
-        acks: &AckHistory,
+        world: &WorldView,
         copy: QuorumClaim,
         on_disk: impl Fn(NodeId) -> Option<Version>,
     ) -> Option<Finding> {
@@ -141,16 +131,15 @@ impl Watcher {
         }
 
         let key = copy.key;
-        let write = acks.newest(key);
-        let was_durable =
-            |node, version| acks.may_have_lost(world, node, key, version) || on_disk(node) >= Some(version);
+        let write = world.acks.newest(key);
+        let was_durable = |node, version| world.may_have_lost(node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
             // A write that timed out takes effect like any other, so its TTL or its delete counts too.
             let now = world.latest_clock();
             // A ballot is a tombstone that no client has written.
             let is_gone = key.is_ballot()
                 || write.is_some_and(|write| write.version >= copy.version && write.is_gone(now))
-                || acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
+                || world.acks.get(key).is_some_and(|history| history.may_be_deleted_since(copy.version, now));
             // An owner that has confirmed it to a client need only hold it as its sync policy promises.
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed().contains(node));
@@ -168,7 +157,7 @@ impl Watcher {
 
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
         let write = write.filter(|write| !write.is_gone(world.latest_clock()) && !write.confirmed().is_empty())?;
-        let version = acks.due(key)?;
+        let version = world.acks.due(key)?;
         let holds =
             |node| has_version(world, node, key, version) || (world.is_down(node) && write.confirmed().contains(node));
         let copy = QuorumClaim { version, level: Level::One, ..copy };
@@ -176,17 +165,8 @@ impl Watcher {
     }
 }
 
-impl AckHistory {
-    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
-    pub(super) fn may_have_lost(&self, world: &World, node: NodeId, key: &Key, version: Version) -> bool {
-        let is_damaged = world.nodes.get(&node).is_some_and(|host| host.was_disk_damaged);
-        let held = || self.held_at_power_loss.get(&node).and_then(|(_, versions)| versions.get(key));
-        (is_damaged && held() >= Some(&version)) || self.has_lost(node, key, version)
-    }
-}
-
 /// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
-fn has_version(world: &World, node: NodeId, key: &Key, version: Version) -> bool {
+fn has_version(world: &WorldView, node: NodeId, key: &Key, version: Version) -> bool {
     let Some(store) = world.store(node) else { return false };
     let range = [TokenRange { first: key.token(), last: key.token() }];
     // Several keys can have one token, so the key is compared too.

@@ -12,12 +12,12 @@
 //! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop entries. So `Missing` and
 //! `Absorbed` are not checked then.
 
+use kvsim::internals::protocol::envelope::{Envelope, RequestId};
+use kvsim::internals::protocol::message::{Refusal, Reply, Request};
+use kvsim::internals::rig::{Finding, WorldView, shown};
+use kvsim::internals::types::{Entry, Key, NodeId, Version};
+
 use super::Watcher;
-use crate::cluster::check::rules::{Finding, shown};
-use crate::cluster::world::World;
-use crate::protocol::envelope::{Envelope, RequestId};
-use crate::protocol::message::{Refusal, Reply, Request};
-use crate::types::{Entry, Key, NodeId, Version};
 
 /// A request of a leader that a replica has served, and not answered yet.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ enum Expected {
 
 impl Watcher {
     /// Notes what the reply to a request that is about to be served must say.
-    pub(super) fn expect_transfer(&mut self, world: &World, envelope: &Envelope, request: &Request) {
+    pub(super) fn expect_transfer(&mut self, world: &WorldView, envelope: &Envelope, request: &Request) {
         if let Some(expected) = expected(world, envelope.to, request) {
             let transfer = Transfer { request: (envelope.from, envelope.request_id), expected };
             self.transfers.entry(envelope.to).or_default().push(transfer);
@@ -49,7 +49,7 @@ impl Watcher {
     /// Checks an answer that leaves a replica.
     pub(super) fn check_transfer(
         &mut self,
-        world: &World,
+        world: &WorldView,
         sent: &Envelope,
         answer: &Result<Reply, Refusal>,
     ) -> Option<Finding> {
@@ -104,7 +104,7 @@ impl Expected {
 }
 
 /// Returns what the reply of `node` must say; `None` if that is not checked.
-fn expected(world: &World, node: NodeId, request: &Request) -> Option<Expected> {
+fn expected(world: &WorldView, node: NodeId, request: &Request) -> Option<Expected> {
     let held = |key: &Key| world.version_at(node, key);
     let (invariant, reply) = match request {
         Request::Promise { version, .. } => return Some(Expected::Promise(*version)),
@@ -135,7 +135,7 @@ fn expected(world: &World, node: NodeId, request: &Request) -> Option<Expected> 
     Some(Expected::Reply(invariant, describe(&reply)))
 }
 
-fn missing(world: &World, node: NodeId, versions: &[(Key, Version)]) -> Option<Reply> {
+fn missing(world: &WorldView, node: NodeId, versions: &[(Key, Version)]) -> Option<Reply> {
     let replica = world.sound_replica(node)?;
     let mut keys = Vec::new();
     let mut deleted = Vec::new();
@@ -149,7 +149,7 @@ fn missing(world: &World, node: NodeId, versions: &[(Key, Version)]) -> Option<R
     Some(Reply::Missing { keys, deleted })
 }
 
-fn absorbed(world: &World, node: NodeId, entries: &[(Key, Entry)]) -> Option<Reply> {
+fn absorbed(world: &WorldView, node: NodeId, entries: &[(Key, Entry)]) -> Option<Reply> {
     let replica = world.sound_replica(node)?;
     let mut arrived = 0;
     let mut bytes = 0;

@@ -1,0 +1,98 @@
+//! KV-2, KV-5, KV-6, KV-9 and KV-10: compares the answers to clients with what replicas hold at that moment.
+//!
+//! Levels below a majority promise less, and are checked only for what they promise.
+
+use std::collections::BTreeMap;
+
+use kvsim::internals::rig::{Finding, Holds, needed, shortfall, shown, shown_version};
+use kvsim::internals::types::{Level, NodeId, Replicas, Version};
+
+use super::QuorumClaim;
+
+/// Checks the versions that nodes assign, acknowledge, return and merge.
+#[derive(Debug, Default)]
+pub struct VersionChecker {
+    /// The newest version in the log of each node when it started.
+    logged: BTreeMap<NodeId, Version>,
+    /// The number of acknowledged writes checked (KV-2).
+    pub writes: u64,
+    /// The number of merges into a replica checked (KV-6, KV-9).
+    pub merges: u64,
+}
+
+impl VersionChecker {
+    /// Notes the newest version in the log of a node that starts.
+    pub fn on_started(&mut self, node: NodeId, newest: Version) {
+        self.logged.insert(node, newest);
+    }
+
+    /// Notes that the clock of a node was set back. Its versions may follow.
+    pub fn on_clock_set_back(&mut self, node: NodeId) {
+        self.logged.remove(&node);
+    }
+
+    /// KV-10, the part that holds despite wrong clocks: checks that a new version is above the one that the coordinator
+    /// has `held` of the key, and above all that its log had when it started.
+    pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {
+        let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
+        let expected = format!("one above {held}, which it already holds");
+        Some(Finding::new("KV-10", &[coordinator], "assigns a version", version, expected))
+    }
+
+    /// KV-2: checks that enough `owners` hold an acknowledged write durably.
+    pub fn on_stored(&mut self, write: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Finding> {
+        self.writes += 1;
+        let (having, needed) = shortfall(write.level, owners, holds)?;
+        let subject = format!("acknowledges version {} of {}", write.version, shown(write.key));
+        let found = format!("it durable on {having} of {} replicas", owners.len());
+        Some(Finding::new("KV-2", &[write.node], subject, found, needed))
+    }
+
+    /// KV-5: checks that a majority holds the version that a read at a majority returns. Then no later read misses it.
+    pub fn on_returned(read: &QuorumClaim, owners: &Replicas, holds: impl Holds) -> Option<Finding> {
+        // The number of owners decides, not the name of the level: TWO is a majority of three.
+        let is_majority = 2 * needed(read.level, owners) > owners.len();
+        if !is_majority {
+            return None;
+        }
+
+        let (having, needed) = shortfall(Level::Quorum, owners, holds)?;
+        let subject = format!("returns version {} of {}", read.version, shown(read.key));
+        Some(Finding::new(
+            "KV-5",
+            &[read.node],
+            subject,
+            format!("it on {having} of {} replicas", owners.len()),
+            needed,
+        ))
+    }
+
+    /// KV-6: checks that the version of a failed put has no `holders`.
+    pub fn on_failed(coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Finding> {
+        (!holders.is_empty()).then(|| {
+            let subject = format!("reports the put of version {version} as failed");
+            let found = format!("it on {} of the replicas", holders.len());
+            Finding::new("KV-6", &[&[coordinator], holders].concat(), subject, found, "none")
+        })
+    }
+
+    /// KV-9, KV-6 and REP-1: checks that a merge has not lowered the version of a key, nor stored a failed put.
+    pub fn on_merged(
+        &mut self,
+        node: NodeId,
+        before: Option<Version>,
+        after: Option<Version>,
+        has_failed: impl Fn(Version) -> bool,
+    ) -> Option<Finding> {
+        self.merges += 1;
+        if after < before {
+            let expected = format!("{} or newer, as before the merge", shown_version(before));
+            return Some(Finding::new("KV-9", &[node], "has merged an entry", shown_version(after), expected));
+        }
+        let failed = after.filter(|after| has_failed(*after))?;
+        Some(Finding::new("KV-6", &[node], format!("stores version {failed}"), "a copy of a failed put", "none"))
+    }
+}
+
+#[cfg(test)]
+mod tests;

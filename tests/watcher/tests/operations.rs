@@ -1,0 +1,220 @@
+//! Each check of an operation gets the true messages of one, and then an answer or a request that is wrong.
+
+use std::fmt;
+
+use kvsim::api::HealScope;
+use kvsim::api::latency::Latency;
+use kvsim::internals::node::{ClientAnswer, ClientOp};
+use kvsim::internals::protocol::envelope::TaskId;
+use kvsim::internals::protocol::operation::{FailureReason, MissingReplicas, NodeList, Outcome, Unavailable};
+use kvsim::internals::topology::Need;
+
+use super::*;
+
+/// Runs an operation at quorum on node A. At the moment of its outcome, `act` is called instead of the watcher.
+fn decided(
+    op: ClientOp,
+    act: impl FnOnce(&mut Watcher, &WorldView, &ClientAnswer) + Send + 'static,
+) -> (Cluster, ClientAnswer) {
+    let mut cluster = cluster();
+    let watcher = take_watcher(&mut cluster);
+    cluster.replace_observer(Some(Box::new(Interceptor { watcher, act: Some(Box::new(act)), answer: None })));
+
+    let options = RequestOptions { via: Some("a".to_owned()), ..RequestOptions::default() };
+    match op {
+        ClientOp::Put { value, .. } => _ = cluster.put(b"1", &value.unwrap(), &options).unwrap(),
+        ClientOp::Get => _ = cluster.get(b"1", &options).unwrap(),
+        ClientOp::Delete => _ = cluster.delete(b"1", &options).unwrap(),
+        ClientOp::Change { .. } | ClientOp::Transaction(_) => unreachable!("no test asks for that"),
+    }
+
+    let observer: Box<dyn Any> = cluster.replace_observer(None).unwrap();
+    let Interceptor { watcher, answer, .. } = *observer.downcast().unwrap();
+    cluster.replace_observer(Some(watcher));
+    assert_eq!(caught(&cluster), [""; 0]);
+    (cluster, answer.unwrap())
+}
+
+/// Stands between a cluster and its watcher, and keeps the first outcome of an operation from the watcher.
+struct Interceptor {
+    watcher: Box<Watcher>,
+    act: Option<Act>,
+    answer: Option<ClientAnswer>,
+}
+
+type Act = Box<dyn FnOnce(&mut Watcher, &WorldView, &ClientAnswer) + Send>;
+
+impl Observer for Interceptor {
+    fn observe(&mut self, world: &WorldView, observation: Observation) -> Vec<Finding> {
+        if let Observation::Decided { answer, .. } = observation
+            && let Some(act) = self.act.take()
+        {
+            act(&mut self.watcher, world, answer);
+            self.answer = Some(answer.clone());
+            return Vec::new();
+        }
+        self.watcher.observe(world, observation)
+    }
+
+    fn check(&self, world: &WorldView, report: &mut CheckReport) {
+        self.watcher.check(world, report);
+    }
+
+    fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        self.watcher.has_held(node, key, version)
+    }
+}
+
+impl fmt::Debug for Interceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.watcher.fmt(f)
+    }
+}
+
+type Change = fn(&mut ClientAnswer);
+
+/// Asserts that the true answer passes, and that each change of it is found, with these words.
+fn assert_finds(op: ClientOp, changes: &[(Change, &'static str)]) {
+    let changes = changes.to_vec();
+    decided(op, move |watcher, world, answer| {
+        assert_eq!(check(watcher, world, answer), "");
+        for (change, words) in changes {
+            let mut wrong = answer.clone();
+            change(&mut wrong);
+            let found = check(watcher, world, &wrong);
+            assert!(found.contains(words), "{words}: {found}");
+        }
+    });
+}
+
+fn check(watcher: &mut Watcher, world: &WorldView, answer: &ClientAnswer) -> String {
+    watcher.check_outcome(world, answer, world.client(answer.operation).unwrap());
+    take_findings(watcher, world).concat()
+}
+
+/// Returns a view in which `time` more has passed.
+fn later<'a>(world: &WorldView<'a>, time: Time) -> WorldView<'a> {
+    let mut later = *world;
+    later.now = world.now.plus(time);
+    later
+}
+
+fn put() -> ClientOp {
+    ClientOp::Put { value: Some(b"new"[..].into()), expires: None }
+}
+
+fn stranger() -> NodeList {
+    [NodeId(9)].into_iter().collect()
+}
+
+fn failed(reason: FailureReason) -> Result<Outcome, Unavailable> {
+    Ok(Outcome::Indeterminate(MissingReplicas { needed: 2, acks: NodeList::NONE, missing: vec![(B, reason)] }))
+}
+
+#[test]
+fn answer_to_a_put_agrees_with_the_replicas() {
+    fn stored(answer: &mut ClientAnswer) -> (&mut Version, &mut NodeList, &mut Option<Version>) {
+        let Ok(Outcome::Stored { version, acks, newer }) = &mut answer.outcome else { panic!("another outcome") };
+        (version, acks, newer)
+    }
+    assert_finds(
+        put(),
+        &[
+            (|it| it.is_write = false, "KV-13 a: answers a client about 1: found another key, level or action"),
+            (|it| it.planned.replicas = [NodeId(9)].into_iter().collect(), "found other replicas"),
+            (|it| it.planned.needed = 1, "found a quorum of 1, expected 2"),
+            (|it| *stored(it).0 = Version::ZERO, "found version 0"),
+            (|it| *stored(it).1 = stranger(), "has not confirmed this version"),
+            (|it| it.confirmed = NodeList::NONE, "found 0 confirmations"),
+            (|it| it.planned.all_replicas = stranger(), "without the write and without a hint"),
+            (|it| it.hinted = it.confirmed, "a hint for a replica that has confirmed"),
+            (|it| *stored(it).2 = Some(Version::ZERO), "as the newer one, expected no version"),
+            (|it| it.existed = true, "found that the key existed"),
+            (|it| it.outcome = failed(FailureReason::ReadOnly), "found the reason ReadOnly for b"),
+            (|it| it.outcome = failed(FailureReason::NoAnswer), "an error before the deadline"),
+            (|it| it.outcome = Err(Unavailable::TooFewAlive(Need { replicas: it.planned.replicas, need: 2 })), "KV-6"),
+        ],
+    );
+}
+
+#[test]
+fn answer_to_a_read_agrees_with_the_replicas() {
+    fn found(answer: &mut ClientAnswer) -> (&mut NodeList, &mut NodeList) {
+        let Ok(Outcome::Found { acks, repaired, .. }) = &mut answer.outcome else { panic!("another outcome") };
+        (acks, repaired)
+    }
+    fn reverse(nodes: &mut NodeList) {
+        *nodes = nodes.as_slice().iter().rev().copied().collect();
+    }
+    assert_finds(
+        ClientOp::Get,
+        &[
+            (|it| *found(it).0 = stranger(), "a replica that has not answered"),
+            (|it| *found(it).1 = stranger(), "a repair or a version that no replica has reported"),
+            (|it| it.versions_seen = 2, "a repair or a version that no replica has reported"),
+            (|it| it.versions_seen = 0, "found no version seen"),
+            (|it| reverse(found(it).0), "expected the one that sent the value"),
+        ],
+    );
+    assert_finds(ClientOp::Delete, &[(|it| it.existed = false, "found that the key did not exist")]);
+}
+
+#[test]
+fn operation_without_faults_is_fast_and_asks_once() {
+    fn repeat(watcher: &mut Watcher, world: &WorldView, answer: &ClientAnswer) -> String {
+        let (key, entry) = (answer.key.clone(), answer.written.clone().unwrap());
+        let request = Request::Put { epoch: answer.planned.epoch, key, entry, origin: Origin::Client };
+        let request_id =
+            RequestId::Task { run: RunId(0), task: TaskId(0), operation: answer.operation, attempt: 0, sent: Time(0) };
+        let to = answer.planned.replicas.as_slice()[0];
+        let envelope = Envelope { request_id, ..envelope(A, to, Body::Request(request)) };
+        watcher.on_observation(world, Observation::Sent { envelope: &envelope, number: 0 });
+        take_findings(watcher, world).concat()
+    }
+
+    decided(put(), |watcher, world, answer| {
+        let world = &later(world, Time(1));
+        assert!(repeat(watcher, world, answer).contains("found a retry after"));
+        assert!(check(watcher, world, answer).contains("found 3 puts, expected 2"));
+        assert!(check(watcher, &later(world, Time(25_000)), answer).contains("found a latency of"));
+    });
+    decided(put(), |watcher, world, answer| {
+        assert!(repeat(watcher, &later(world, Time(10_000)), answer).contains("found a wait for a timer"));
+    });
+}
+
+#[test]
+fn short_fault_excuses_no_timeout() {
+    let is_excused = |fault: fn(&mut Cluster), lasts: Time| {
+        let (mut cluster, mut answer) = decided(put(), |_, _, _| {});
+        answer.outcome = failed(FailureReason::NoAnswer);
+        fault(&mut cluster);
+        let started = cluster.now();
+        cluster.advance(lasts);
+        cluster.heal(HealScope::All);
+        cluster.advance(Time::SECOND.since(lasts));
+        with_watcher(&mut cluster, |watcher, world| {
+            watcher.check_available(world, A, &answer, (started, answer.planned.epoch))
+        });
+        !caught(&cluster).contains(&"AV-1")
+    };
+    let cut: fn(&mut Cluster) = |cluster| {
+        cluster.partition(&[vec!["a".to_owned()], vec!["b".to_owned(), "c".to_owned()]], false).unwrap();
+    };
+    assert_eq!([400_000, 600_000].map(|lasts| is_excused(cut, Time(lasts))), [false, true]);
+    assert!(!is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 50.0 }), Time(900_000)));
+    assert!(is_excused(|cluster| _ = cluster.set_latency(Latency::Constant { ms: 51.0 }), Time(900_000)));
+    assert!(!is_excused(|cluster| _ = cluster.slow("a", 20.0), Time(900_000)));
+    assert!(is_excused(|cluster| _ = cluster.slow("a", 21.0), Time(900_000)));
+}
+
+#[test]
+fn detects_non_quorum_read_with_replicas_down() {
+    let (mut cluster, answer) = decided(ClientOp::Get, |_, _, _| {});
+    ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
+    let written = cluster.world_view().acks.due(&answer.key).unwrap();
+    with_watcher(&mut cluster, |watcher, _| watcher.on_returned(A, &answer, written));
+    assert_eq!(caught(&cluster), [""; 0]);
+    with_watcher(&mut cluster, |watcher, _| watcher.on_returned(A, &answer, Version::MAX));
+    assert_eq!(caught(&cluster), ["KV-5"]);
+}
