@@ -6,6 +6,8 @@
 mod client;
 mod clock;
 mod faults;
+mod fd_limit;
+mod http;
 mod load;
 mod rebuild;
 mod transactions;

@@ -3,6 +3,5 @@
 #![cfg(feature = "cli")]
 
 mod clients;
-mod fd_limit;
 mod http;
 mod oracle;

@@ -122,3 +122,6 @@ fn plan(world: &World, change: &Change) -> Result<RingPlan, Error> {
     let value_of = |node, key: &_| world.check_interrupt().and_then(|()| world.stored_value(node, key));
     RingPlan::of(&world.topology, change, &world.scan_keys()?, &is_up, &value_of)
 }
+
+#[cfg(test)]
+mod tests;

@@ -191,6 +191,29 @@ fn clear_deletes_all_keys() {
 }
 
 #[test]
+fn clear_hides_keys_of_partitioned_node() {
+    let mut cluster = cluster_of(3, small(1));
+    fill(&mut cluster, 2);
+    let sides = [vec!["node3".to_owned()], vec!["node1".to_owned(), "node2".to_owned()]];
+    cluster.partition(&sides, false).unwrap();
+    cluster.clear_data().unwrap();
+    assert_eq!(cluster.count(), 0);
+}
+
+#[test]
+fn merging_keeps_up_with_overwrites() {
+    let mut cluster = cluster_of(1, ClusterConfig { segment_bytes: 16 << 10, ..small(1) });
+    for number in 0..1_000 {
+        cluster.put(format!("key{}", number % 10).as_bytes(), &[b'x'; 1_000], &PLAIN).unwrap();
+        // A single node answers at once, and merges only while time passes.
+        cluster.advance(Time(1_000));
+    }
+    // A megabyte was written, of which ten kilobytes are live.
+    let bytes = cluster.stats().nodes[0].log_bytes;
+    assert!(bytes < 300_000, "{bytes}");
+}
+
+#[test]
 fn stats_add_up() {
     let mut cluster = cluster_of(4, ClusterConfig::default());
     fill(&mut cluster, 200);

@@ -11,12 +11,6 @@ use tempfile::TempDir;
 use super::{PATIENT, Run};
 use crate::cli::{kvsim, text};
 
-/// `kvsim serve --fast` is the embedded store.
-#[test]
-fn embedded_store_keeps_its_keys() {
-    keeps_its_keys(&Server::kvsim());
-}
-
 #[test]
 #[ignore = "needs etcd: .ci/test-engines runs it"]
 fn etcd_keeps_its_keys() {
@@ -26,7 +20,7 @@ fn etcd_keeps_its_keys() {
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn redis_keeps_its_keys() {
-    keeps_its_keys(&Server::start("redis", "redis-server --port PORT"));
+    keeps_its_keys(&Server::redis());
 }
 
 fn keeps_its_keys(server: &Server) {
@@ -49,8 +43,9 @@ fn keeps_its_keys(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn own_keys_are_removed_after_kill_9() {
-    let server = Server::kvsim();
+    let server = Server::redis();
     server.run("put mine 1");
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "fill 5; advance 1h"]);
@@ -62,8 +57,9 @@ fn own_keys_are_removed_after_kill_9() {
 }
 
 #[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn only_a_prefix_of_kvsim_is_removed() {
-    let server = Server::kvsim();
+    let server = Server::redis();
     server.run("put kvsim:0123abcd:a 1; put kvsim:0123abce:a 1; put kvsim:a 1");
     let remove = |prefix| {
         let arguments = ["--connect", &server.url, "--timeout", PATIENT, "--remove-prefix", prefix];
@@ -74,8 +70,9 @@ fn only_a_prefix_of_kvsim_is_removed() {
 }
 
 #[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn help_and_page_know_the_engine() {
-    let server = Server::kvsim();
+    let server = Server::redis();
     let arguments = ["--connect", &server.url, "--timeout", PATIENT, "-c", "help; put a 1; save a.html"];
     let help = text(&kvsim(server.folder.path()).args(arguments).output().unwrap().stdout);
     assert!(help.contains("wait failover") && !help.contains("demo"), "{help}");
@@ -85,7 +82,7 @@ fn help_and_page_know_the_engine() {
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn replica_leads_to_its_primary() {
-    let primary = Server::start("redis", "redis-server --port PORT");
+    let primary = Server::redis();
     let (_, port) = primary.url.rsplit_once(':').unwrap();
     let replica = Server::start("redis", &format!("redis-server --port PORT --replicaof 127.0.0.1 {port}"));
     assert_eq!(replica.run("put a 1").codes(), [""; 0]);
@@ -93,8 +90,9 @@ fn replica_leads_to_its_primary() {
 }
 
 #[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn empty_history_is_not_called_linearizable() {
-    let server = Server::kvsim();
+    let server = Server::redis();
     server.run("put old 1");
     let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "get old; check"]).output().unwrap();
     assert!(text(&output.stdout).contains("nothing to judge"), "{output:?}");
@@ -110,8 +108,9 @@ fn password_in_a_url_is_not_repeated() {
 }
 
 #[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn e138_overwrite_replaces_values() {
-    let server = Server::kvsim();
+    let server = Server::redis();
     let refused = server.run("put a 1; dump a.tsv; load a.tsv; put a 2; load a.tsv");
     assert_eq!(refused.codes(), ["KV-E138"]);
     refused.assert_advises("--overwrite");
@@ -165,11 +164,8 @@ struct Server {
 }
 
 impl Server {
-    fn kvsim() -> Server {
-        Server::start(
-            "redis",
-            &format!("'{}' serve --fast --ephemeral --redis 127.0.0.1:PORT", env!("CARGO_BIN_EXE_kvsim")),
-        )
+    fn redis() -> Server {
+        Server::start("redis", "redis-server --port PORT")
     }
 
     fn etcd(scheme: &str, protocol: &str, flags: &str) -> Server {

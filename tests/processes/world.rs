@@ -37,7 +37,7 @@ impl Node {
         format!("127.0.0.1:{}", self.port)
     }
 
-    fn url(self, path: &str) -> String {
+    pub(crate) fn url(self, path: &str) -> String {
         format!("http://{}{path}", self.address())
     }
 }

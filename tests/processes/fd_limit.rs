@@ -1,13 +1,12 @@
 //! Tests that idle clients cannot use up the file descriptors of a server with a low `ulimit -n`.
 
 #![cfg(target_os = "linux")]
-#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use crate::processes::world::{PATIENCE, free_port};
+use super::world::{PATIENCE, free_port};
 
 /// The soft and the hard limit of open files.
 const LIMIT: usize = 128;
@@ -21,7 +20,7 @@ impl Drop for Limited {
     }
 }
 
-/// Runs kvsim, fills every port that it names with idle clients, and checks that descriptors are left.
+/// Runs kvsim, fills its port with idle clients, and checks that descriptors are left.
 fn assert_descriptors_remain(arguments: &str) {
     let directory = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
@@ -29,20 +28,18 @@ fn assert_descriptors_remain(arguments: &str) {
     command.current_dir(directory.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut server = Limited(command.spawn().unwrap());
     let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines().map(Result::unwrap);
-    let urls = lines.find(|line| line.contains("://")).unwrap();
-    let mut idle = Vec::new();
-    for url in urls.split("://").skip(1) {
-        let address = url.split(['/', ',']).next().unwrap();
-        idle.extend((0..LIMIT).map(|_| TcpStream::connect(address).unwrap()));
-        // Connections are accepted in order, so all are when this one has been turned away.
-        let mut last = TcpStream::connect(address).unwrap();
-        last.set_read_timeout(Some(PATIENCE)).unwrap();
-        drop(last.write_all(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n"));
-        let mut answer = String::new();
-        drop(last.read_to_string(&mut answer));
-        let is_refused = answer.is_empty() || answer.contains("KV-E203") || answer.contains("max number of clients");
-        assert!(is_refused, "{answer}");
-    }
+    let url = lines.find(|line| line.contains("://")).unwrap();
+    let address = url.split('/').nth(2).unwrap();
+    let _idle = Vec::from_iter((0..LIMIT).map(|_| TcpStream::connect(address).unwrap()));
+
+    // Connections are accepted in order, so all are when this one has been turned away.
+    let mut last = TcpStream::connect(address).unwrap();
+    last.set_read_timeout(Some(PATIENCE)).unwrap();
+    drop(last.write_all(b"GET / HTTP/1.0\r\nHost: localhost\r\n\r\n"));
+    let mut answer = String::new();
+    drop(last.read_to_string(&mut answer));
+    assert!(answer.is_empty() || answer.contains("KV-E203"), "{answer}");
+
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.0.id())).unwrap().count();
     assert!(open < LIMIT * 3 / 4, "{open} of {LIMIT} descriptors are in use");
 }
@@ -50,11 +47,6 @@ fn assert_descriptors_remain(arguments: &str) {
 #[test]
 fn node_keeps_descriptors_for_its_log() {
     assert_descriptors_remain(&format!("node {}", free_port()));
-}
-
-#[test]
-fn serve_keeps_descriptors_for_its_logs() {
-    assert_descriptors_remain("serve --redis 127.0.0.1:0 --http 127.0.0.1:0 --data-dir data");
 }
 
 #[test]
