@@ -1,4 +1,4 @@
-//! The interface of a cluster, whether it is simulated, embedded or a set of processes.
+//! The interface of a cluster, whether it is simulated or a set of processes.
 //!
 //! A `KeyRequest` has the same shape from the prompt or from HTTP down to the `Backend`. It ends in one of three ways:
 //! with a reply, with an error that rules out an effect, or with one that [is indeterminate](Error::is_indeterminate).

@@ -27,7 +27,7 @@ use crate::command::{FileAccess, escape, grammar, topics};
 use crate::engine::{EngineUrl, parse_prefix};
 use crate::guide;
 use crate::remote;
-use crate::server::{node, redis};
+use crate::server::node;
 use crate::shell::{self, OutputFormat, SessionStatus};
 
 /// Runs the program with the arguments of this process, and returns its exit code.
@@ -210,8 +210,6 @@ enum CliCommand {
     },
     /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
     Node(node::NodeFlags),
-    /// Serve a cluster over the Redis protocol on localhost. In memory, unless --data-dir is given
-    Serve(redis::ServeFlags),
     /// Connect the prompt to running nodes
     Client(remote::ClientFlags),
     /// Print a shell completion script

@@ -47,7 +47,6 @@ pub(crate) mod record;
 mod recording;
 mod requests;
 pub(crate) mod rig;
-mod serving;
 pub(crate) mod view;
 mod workload;
 #[allow(missing_docs, reason = "only `internals` exports it")]

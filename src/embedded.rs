@@ -6,8 +6,6 @@
 //! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
 //! every step; `tests.rs` plays random programs against a model; `inline/tests.rs` covers the driver.
 
-#[cfg(feature = "cli")]
-mod backend;
 mod batch;
 mod builder;
 mod error;
@@ -19,8 +17,6 @@ mod maintenance;
 mod open;
 mod repair;
 mod servers;
-#[cfg(feature = "cli")]
-mod serving;
 mod settings;
 mod stats;
 mod transaction;
@@ -33,13 +29,9 @@ use crate::api::Error as ClusterError;
 use crate::types::sync::Arc;
 use crate::types::{Key, Time, Value};
 
-#[cfg(feature = "cli")]
-pub use backend::StoreBackend;
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
 pub use listing::Iter;
-#[cfg(feature = "cli")]
-pub(crate) use serving::{BatchWrite, ExclusiveBatch};
 pub use stats::{ServerStats, Stats};
 pub use transaction::Txn;
 
@@ -260,6 +252,12 @@ impl KeyValueStore {
         let inner = self.inner();
         let later = inner.directory.iter().flat_map(|directory| directory.notes());
         inner.notes.iter().cloned().chain(later).collect()
+    }
+
+    /// Declares that the files will be thrown away. Dropping the store then skips the sync, which can take long.
+    #[cfg(feature = "cli")]
+    pub(crate) fn skip_final_sync(&self) {
+        self.inner().is_scratch.store(true, crate::types::sync::atomic::Ordering::Relaxed);
     }
 
     fn write(&self, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {

@@ -32,14 +32,13 @@ pages! {
     load: "nodes that get busy: sizing, joins, hot keys, retry storms",
     answers: "choosing N, R, W and virtual nodes; data movement and data loss",
     nodes: "real processes, HTTP, the prompt on live nodes",
-    redis: "a cluster behind the Redis protocol",
     testing: "campaigns, invariants, planted bugs, guarantees",
     histories: "checking what the clients of any store saw",
     engines: "the same prompt on etcd, Valkey and Redis",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",
     library: "the embedded key-value store",
-    speed: "benchmarks, and a comparison with Redis",
+    speed: "benchmarks, and a comparison with peers",
     contributing: "a map of the code, and how to change and test it",
 }
 

@@ -27,7 +27,7 @@
 //! cli                          arguments and exit codes
 //! shell                        the prompt, scripts, undo, the demo and the lessons
 //! benchmark, calculators       kvsim benchmark; compare, balance, and the time of a plan
-//! server                       Redis, HTTP, kvsim node
+//! server                       HTTP, kvsim node
 //! page                         the page in the browser
 //! command                      grammar, execution, text and JSON
 //! engine                       real stores as a backend: etcd, Valkey, Redis
@@ -76,7 +76,7 @@
 //!
 //! # Features
 //!
-//! - `cli` (default): the program `kvsim`, the simulated cluster, nodes and the Redis server.
+//! - `cli` (default): the program `kvsim`, the simulated cluster, nodes and real engines.
 //! - `mimalloc` (default): the program's allocator, which needs a C compiler.
 //!
 //! With `default-features = false` there are only the store and the ring, with few dependencies.

@@ -1,16 +1,14 @@
 //! The servers that other programs talk to.
 //!
 //! - [`node`]: one node of a cluster as a process of its own.
-//! - [`redis`]: a whole cluster in one process, behind the Redis protocol.
-//! - [`http`]: the HTTP server of both, in front of a [`service::Service`].
+//! - [`http`]: its HTTP server, in front of a [`service::Service`]; and the server of `kvsim ui`.
 //!
-//! Tests: the `tests` beside each module; `tests/processes`, `tests/redis` and `tests/cli/ui.rs`.
+//! Tests: the `tests` beside each module; `tests/processes` and `tests/cli/ui.rs`.
 
 pub mod http;
 pub mod limits;
 pub mod node;
 mod prometheus;
-pub mod redis;
 pub mod service;
 
 use std::io;

@@ -1,4 +1,4 @@
-//! One suite for every backend: a map, the simulated cluster, the embedded store, and live nodes.
+//! One suite for every backend: a map, the simulated cluster, and live nodes.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
@@ -6,14 +6,12 @@
 mod map;
 mod output;
 
-use kvsim::KeyValueStore;
 use kvsim::api::{Backend, ErrorCode, KeyAction, KeyRequest, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::internals::command::render::TextStyle;
 use kvsim::internals::command::render::text::render;
 use kvsim::internals::command::split::statements;
 use kvsim::internals::command::{CommandError, execute, parse};
-use kvsim::internals::embedded::StoreBackend;
 
 #[test]
 fn map_conforms() {
@@ -30,18 +28,6 @@ fn simulated_cluster_conforms() {
     assert_changes_keys(&mut cluster);
     assert_runs_transactions(&mut cluster);
     assert_increment_keeps_ttl(&mut cluster);
-}
-
-#[test]
-fn embedded_store_conforms() {
-    let store = KeyValueStore::new();
-    for node in ["node1", "node2", "node3"] {
-        store.add_server(node).unwrap();
-    }
-    let mut store = StoreBackend::new(store, |_| {});
-    assert_serves_keys(&mut store);
-    assert_offers(&mut store, &["administration", "inspection", "changes"]);
-    assert_changes_keys(&mut store);
 }
 
 #[cfg(unix)]

@@ -17,6 +17,5 @@ mod fuzz_smoke;
 #[cfg(feature = "cli")]
 pub mod fuzzing;
 mod processes;
-mod redis;
 #[cfg(feature = "cli")]
 mod watcher;

@@ -81,9 +81,9 @@ pub trait Backend {
         MAX_VALUE_CAP
     }
 
-    /// Returns the transactions of the prompt, if the backend has transactions and serves one session.
+    /// Returns the transactions of the prompt, if the backend has transactions.
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        Err(no_session())
+        Err(unsupported("a transaction"))
     }
 
     /// Returns the means to change the ring and the settings.
@@ -245,11 +245,6 @@ pub trait Simulator<Pending> {
         started: Time,
         reply: Result<OpReport, Error>,
     ) -> Result<Explanation, Error>;
-}
-
-/// Returns E147 for `begin` on a backend that many clients share.
-pub(crate) fn no_session() -> Error {
-    Error::Unsupported { what: "a transaction of the prompt", on: "a server", instead: "use MULTI, or POST /txn" }
 }
 
 /// Returns E147 for something that a backend does not offer.

@@ -44,8 +44,6 @@ pub enum Error {
     NoNodes,
     /// E136: the node is down.
     NodeDown { label: String },
-    /// E136: no node is up.
-    AllDown,
     /// E136: the node to remove is down, so it cannot hand over its data.
     LeavingNodeDown { label: String },
     /// E136: the node to remove is suspected, but not yet declared dead.
@@ -174,7 +172,6 @@ impl Error {
             Error::NodeExists { .. } => ErrorCode::NodeExists,
             Error::NoNodes => ErrorCode::NoNodes,
             Error::NodeDown { .. }
-            | Error::AllDown
             | Error::LeavingNodeDown { .. }
             | Error::LeavingNodeSuspect { .. }
             | Error::LeavingNodeUp { .. }
@@ -261,7 +258,6 @@ impl Error {
             }
             Self::NodeDown { label } => error(format!("node '{label}' is down"))
                 .hint(format!("restart it first (at the prompt: restart {label})")),
-            Self::AllDown => error("all nodes are down".to_owned()).hint("restart them (at the prompt: restart NODE)"),
             Self::LeavingNodeDown { label } => error(format!("node '{label}' is down")).hint(format!(
                 "restart it first (at the prompt: restart {label}), or copy from the survivors (removenode \
                  {label} --force)"

@@ -38,15 +38,6 @@ impl KeyRequest {
         let values = transaction.writes.values().flat_map(|write| &write.value).map(|value| value.len());
         transaction.keys().into_iter().map(|key| key.bytes().len()).chain(values).sum()
     }
-
-    /// Returns the keys that it may give a value. `WATCH` notices a delete by the key's version.
-    pub(crate) fn put_keys(&self) -> Vec<Key> {
-        match &self.action {
-            KeyAction::Get | KeyAction::Delete => Vec::new(),
-            KeyAction::Put(_) | KeyAction::Change(_) => vec![self.key.clone()],
-            KeyAction::Transaction(transaction) => transaction.writes.keys().cloned().collect(),
-        }
-    }
 }
 
 /// The action of a [`KeyRequest`].

@@ -11,7 +11,7 @@ use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::engine::EngineUrl;
 use crate::guide;
-use crate::server::{node, redis};
+use crate::server::node;
 use crate::shell::{self, LineSource, OutputFormat, SessionOptions, SessionStatus, ShellError};
 
 /// Set by Ctrl-C to stop a benchmark.
@@ -59,7 +59,6 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
         CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
         CliCommand::Check { file } => shell::check_history(&file, format, shared.save.as_deref())?,
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
-        CliCommand::Serve(flags) => redis::run(&shared.serve(flags), &mut print_line).map(done)?,
         CliCommand::Client(flags) => {
             let options = typed(flags.commands.clone());
             shell::run_live(flags, &options)?
@@ -130,8 +129,6 @@ fn diagnose(error: &anyhow::Error) -> Diagnostic {
     } else if let Some(error) = error.downcast_ref::<CommandError>() {
         error.diagnostic()
     } else if let Some(error) = error.downcast_ref::<node::NodeError>() {
-        error.diagnostic()
-    } else if let Some(error) = error.downcast_ref::<redis::ServeError>() {
         error.diagnostic()
     } else {
         Diagnostic::new(None, format!("{error:#}"))

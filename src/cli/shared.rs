@@ -13,7 +13,7 @@ use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
 use crate::command::{self, CommandError, UsageError, grammar, units};
 use crate::engine::{EngineKind, EngineSettings};
-use crate::server::{node, redis};
+use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, Time};
@@ -29,7 +29,7 @@ pub(super) struct SharedFlags {
     #[arg(long, global = true, conflicts_with = "data_dir")]
     ephemeral: bool,
 
-    /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for serve and benchmark]
+    /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for benchmark]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
     pub(super) nodes: Option<u16>,
 
@@ -41,7 +41,7 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
     pub(super) vnodes: Option<u16>,
 
-    /// Cache size per node, in values [default: 1000; 32 MiB for serve --fast]
+    /// Cache size per node, in values [default: 1000]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
     cache_entries: Option<u32>,
 
@@ -205,18 +205,6 @@ impl SharedFlags {
         }
     }
 
-    pub(super) fn serve(&self, flags: redis::ServeFlags) -> redis::ServeSettings {
-        let config = ClusterConfig { nodes: self.nodes.map_or(SERVED_NODES, usize::from), ..self.config() };
-        redis::ServeSettings {
-            flags,
-            data_dir: self.directory(None),
-            copies: self.replicas,
-            vnodes: self.vnodes,
-            limits_cache_entries: self.cache_entries.is_some(),
-            config,
-        }
-    }
-
     pub(super) fn benchmark(&self, flags: benchmark::Flags) -> benchmark::Settings {
         let is_by_nodes = flags.curve == Some(benchmark::Curve::Nodes);
         let defaults = benchmark::Settings::new(flags);
@@ -267,9 +255,6 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         "node" => !is_of_queues && !among("nodes seed latency format bail trust save"),
         // The nodes have their own settings.
         "client" => among("vnodes consistency read write timeout format bail trust"),
-        // It runs no script, and with --fast no simulation.
-        "serve" => !among("format bail trust save"),
-        "serve --fast" => !is_of_queues && !among("format bail trust save seed timeout latency hedge resend_budget"),
         "completions" | "guide" | "man" | "help" => false,
         _ => true,
     }
@@ -299,7 +284,6 @@ pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
 /// Returns the error for the first shared flag that was given to a subcommand which does not support it.
 pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
     let (subcommand, inner) = match matches.subcommand() {
-        Some(("serve", inner)) if inner.get_flag("fast") => ("serve --fast", inner),
         Some(("run", inner)) if inner.get_flag("demo") => ("run --demo", inner),
         Some(subcommand) => subcommand,
         None if matches.get_flag("demo") => ("--demo", matches),
@@ -360,8 +344,6 @@ fn max_value(text: &str) -> Result<usize, String> {
     size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
 }
 
-/// The default of `--nodes` for `kvsim serve`.
-const SERVED_NODES: usize = 5;
 /// The limit of `--cache-entries`. More would take gigabytes for the bookkeeping alone.
 const MAX_CACHE_ENTRIES: i64 = 10_000_000;
 /// The limit of `--timeout`. An unanswered request is simulated event by event for this long.

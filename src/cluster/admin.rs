@@ -1,8 +1,8 @@
 //! Admin commands: add or remove nodes, restart a node, repair the replicas, delete all data.
 //!
 //! Every command runs as one [`AdminJob`], which is polled between events. The blocking methods play events until it is
-//! done; `kvsim serve` polls it while the requests of other clients go on. Jobs may overlap: each gets the end of its
-//! own change, and one that had to wait is validated again, because another may have changed the ring meanwhile.
+//! done. A campaign polls several while its clients go on, so jobs may overlap: each gets the end of its own change,
+//! and one that had to wait is validated again, because another may have changed the ring meanwhile.
 
 pub(super) mod job;
 pub(super) mod settle;

@@ -2,7 +2,6 @@
 
 use super::Cluster;
 use super::admin::job::AdminJob;
-use crate::api::backend::no_session;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
@@ -56,7 +55,7 @@ impl Backend for Cluster {
     }
 
     fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        if self.world.is_served { Err(no_session()) } else { Ok(&mut self.transactions) }
+        Ok(&mut self.transactions)
     }
 
     fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {

@@ -353,7 +353,7 @@ pub(super) fn move_report(
     started: Time,
 ) -> RingChangeReport {
     // Listing the keys takes long. The running totals include expired values, so they are never too low.
-    if tracker.has_grown(world.quick_stats().held.iter().map(|(_, count)| count.keys).sum()) {
+    if tracker.has_grown(world.held_copies()) {
         tracker.recount(&world.stored_keys());
     }
     let pairs = PairReport::all(moved, |node| world.label(node));

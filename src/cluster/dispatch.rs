@@ -110,8 +110,10 @@ impl Cluster {
                 let Some(process) = self.world.process_mut(node) else { return };
                 process.is_serving = is_in_own_topology(&process.node);
             }
-            NodeEvent::Maintained(_) => self.world.disk_work += 1,
-            NodeEvent::Replanned(_) | NodeEvent::Hint { .. } | NodeEvent::RolledBack { .. } => {}
+            NodeEvent::Maintained(_)
+            | NodeEvent::Replanned(_)
+            | NodeEvent::Hint { .. }
+            | NodeEvent::RolledBack { .. } => {}
             NodeEvent::Blocked(_) | NodeEvent::Phase { .. } | NodeEvent::Applied(_) => {}
         }
     }

@@ -14,8 +14,6 @@ use crate::types::{MAX_VNODES, NodeId, Time};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Time = Time(100_000);
-/// The same for a served cluster, whose time passes even without requests.
-const SERVED_CLOCK_INTERVAL: Time = Time(10 * Time::SECOND.0);
 
 impl Cluster {
     /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
@@ -99,8 +97,7 @@ impl Cluster {
     /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
     pub(crate) fn log_clock(&mut self) {
         let now = self.world.now;
-        let interval = if self.world.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL };
-        if now.since(self.world.clock_logged) < interval {
+        if now.since(self.world.clock_logged) < CLOCK_INTERVAL {
             return;
         }
 

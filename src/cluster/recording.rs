@@ -3,7 +3,6 @@
 use super::Cluster;
 use super::record::explain::event_report;
 use super::record::recorder::Recorder;
-use super::record::recorder::state::state_events;
 use crate::api::recording::{Activity, RecordedEvent, Recording, Transcript};
 use crate::api::{Error, EventReport, MetricsReport, TracedMessage};
 use crate::types::Time;
@@ -69,11 +68,6 @@ impl Cluster {
         let empty = Recorder::default();
         let recorder = self.observers.recorder.as_deref().unwrap_or(&empty);
         recorder.recording(&self.world, title, self.event_hash())
-    }
-
-    /// Returns the events that describe the present state.
-    pub(crate) fn state_events(&self) -> Vec<RecordedEvent> {
-        state_events(&self.world)
     }
 
     /// Returns the counts of everything since the recording began.

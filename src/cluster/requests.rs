@@ -66,9 +66,9 @@ impl Cluster {
         self.answers.remove(&id).map(|answer| *answer)
     }
 
-    /// Takes the answers of the operations that `of` selects.
-    pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<OpReport, Error>> {
-        self.answers.extract_if(.., |id, _| of(*id)).map(|(id, answer)| (id, *answer)).collect()
+    /// Takes the answers of all operations that have ended.
+    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<OpReport, Error>> {
+        std::mem::take(&mut self.answers).into_iter().map(|(id, answer)| (id, *answer)).collect()
     }
 
     /// Plays events until a started operation has its answer.
@@ -162,7 +162,7 @@ impl Cluster {
     /// Gives a request to its coordinator, unless the client has given up.
     pub(super) fn on_client_request(&mut self, id: OperationId) {
         let Some(coordinator) = self.world.clients.open.get(&id).map(|client| client.coordinator) else { return };
-        let now = self.world.clients_now_at(coordinator);
+        let now = self.world.now_at(coordinator);
 
         let Some(client) = self.world.clients.open.get_mut(&id) else { return };
         // The TTL counts from now, by the coordinator's clock, which may be skewed.
@@ -232,7 +232,7 @@ impl Cluster {
         let version = entry.map(|entry| entry.version);
 
         // A conflict is reported only once, so it must go to a report that a person sees.
-        let is_seen = !self.world.is_served && !self.workload.waits_for(answer.operation);
+        let is_seen = !self.workload.waits_for(answer.operation);
         let mut lost = Vec::new();
         if is_seen
             && answer.versions_seen > 1
@@ -241,7 +241,7 @@ impl Cluster {
             lost = self.observers.checkers.acks.report_conflicts(Some((key, winner)));
         }
 
-        let value = entry.and_then(|entry| entry.visible(self.world.clients_now_at(node))).cloned();
+        let value = entry.and_then(|entry| entry.visible(self.world.now_at(node))).cloned();
 
         let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
         let missed = missed.map(|write| MissedWrite {

@@ -12,7 +12,6 @@
 //! at most 100,000 requests per virtual second, so that a thousand of them run in about real time.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::Cluster;
 use super::world::World;
@@ -64,8 +63,6 @@ pub(super) struct SimulatedClients {
     work_at_interval: WorkDone,
     /// The busiest node from the start to the end of the last interval.
     busiest: Option<NodeUtilisation>,
-    /// Takes the report, in place of [`Cluster::take_clients`].
-    waiter: Option<Sender<ClientsReport>>,
 }
 
 /// An attempt that a simulated client waits for.
@@ -178,7 +175,6 @@ impl Cluster {
             work_at_start: WorkDone::of(world),
             work_at_interval: WorkDone::of(world),
             busiest: None,
-            waiter: None,
         });
         if options.every.is_some() {
             self.observers.faults.insert(FaultLog::new(world.now)).update(world.now, world.disturbances());
@@ -190,16 +186,6 @@ impl Cluster {
             Load::Rate(rate) => clients.schedule_arrival(world, rate),
         }
         Ok(())
-    }
-
-    /// Like [`Cluster::start_clients`], for callers that overlap: the report arrives on a channel of this run alone.
-    pub(crate) fn start_own_clients(&mut self, options: ClientsOptions) -> Result<Receiver<ClientsReport>, Error> {
-        self.start_clients(options)?;
-        let (waiter, report) = channel();
-        if let Some(clients) = &mut self.workload.running {
-            clients.waiter = Some(waiter);
-        }
-        Ok(report)
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.
@@ -215,13 +201,6 @@ impl Cluster {
     /// Returns the successes per second of the last run that has ended, unless it is one of the first `earlier_runs`.
     pub(crate) fn goodput_after(&self, earlier_runs: u64) -> Option<f64> {
         self.workload.last_goodput.filter(|(run, _)| *run > earlier_runs).map(|(_, goodput)| goodput)
-    }
-
-    /// Makes each simulated client end after the answer that it waits for.
-    pub(crate) fn stop_clients(&mut self) {
-        if let Some(clients) = &mut self.workload.running {
-            clients.workload.stop();
-        }
     }
 
     /// Ends an interval of the clients' report.
@@ -315,9 +294,6 @@ impl Cluster {
         report.total.busiest = clients.busiest;
         report.faults = self.observers.faults.take().map(|log| log.until(report.total.to)).unwrap_or_default();
         self.workload.last_goodput = Some((self.workload.runs, report.goodput()));
-        match clients.waiter {
-            Some(waiter) => drop(waiter.send(report)),
-            None => self.workload.ended = Some(report),
-        }
+        self.workload.ended = Some(report);
     }
 }

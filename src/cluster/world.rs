@@ -63,8 +63,6 @@ pub(crate) struct World {
     pub(crate) faults: Faults,
     /// The newest version that a node has issued or found.
     pub(crate) newest: Version,
-    /// True if all clients come through one process; see [`serving`](super::serving).
-    pub(crate) is_served: bool,
     /// The newest term in which a leader was ready to propose.
     pub(crate) ready_term: u64,
     /// The newest term in which a leader was elected.
@@ -72,8 +70,6 @@ pub(crate) struct World {
     pub(crate) clients: PendingClients,
     pub(crate) queue: EventQueue<SimEvent>,
     pub(crate) streams: RngStreams,
-    /// Counts the commits and maintenance steps of all nodes.
-    pub(crate) disk_work: u64,
     /// The number of the last message that a node has sent.
     pub(crate) last_message: u64,
     /// The fates of queued requests, without those that are still queued.
@@ -106,13 +102,11 @@ impl World {
             topology: Arc::new(Topology::empty(config.replicas, config.vnodes)),
             faults: Faults::default(),
             newest: Version::ZERO,
-            is_served: false,
             ready_term: 0,
             elected_term: 0,
             clients: PendingClients::default(),
             queue: EventQueue::new(),
             streams,
-            disk_work: 0,
             last_message: 0,
             queue_counts: QueueCounts::default(),
             service_rng: streams.stream("service"),
@@ -249,9 +243,7 @@ impl World {
 
     /// Returns the readings of all clocks of a node.
     pub(crate) fn time_at(&self, node: NodeId) -> Now {
-        // A served cluster shows each node the newest version, so that the next version is above all earlier ones.
-        let newest = if self.is_served { self.newest } else { Version::ZERO };
-        Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
+        Now::new(self.monotonic(), self.now_at(node))
     }
 
     /// Returns the monotonic time, which nodes use to measure durations. Skew does not affect it.
@@ -262,11 +254,6 @@ impl World {
     /// Returns the wall clock of a node: virtual time plus its skew.
     pub(crate) fn now_at(&self, node: NodeId) -> Time {
         Time(self.now.0.saturating_add_signed(self.faults.skew(node)))
-    }
-
-    /// Returns the time that a node uses for versions and expiry. In a served cluster all nodes share it.
-    pub(crate) fn clients_now_at(&self, node: NodeId) -> Time {
-        if self.is_served { self.now } else { self.now_at(node) }
     }
 
     /// Returns the labels of the nodes that are down.
@@ -319,6 +306,7 @@ impl World {
     }
 
     /// Returns the time of the next event.
+    #[cfg(test)]
     pub(crate) fn next_event_at(&self) -> Option<Time> {
         self.queue.next_at()
     }

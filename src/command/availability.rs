@@ -22,10 +22,7 @@ pub fn alternative(command: &str) -> Option<&'static str> {
         "clients" => "run kvsim --engine kvsim, which starts its own nodes",
         "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
         "benchmark" => "run kvsim benchmark in your shell",
-        "compare" | "balance" => INSTEAD_OF_QUERY,
+        "compare" | "balance" => "run it in your shell, with kvsim in front",
         _ => return None,
     })
 }
-
-/// The hint for `compare` and the other queries on a server, which they would keep busy.
-pub const INSTEAD_OF_QUERY: &str = "run it in your shell, with kvsim in front";

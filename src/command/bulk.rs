@@ -32,7 +32,7 @@ const UTF_16_MARK: &[u8] = b"\xff\xfe";
 const LINES_PER_REPORT: u64 = 500;
 /// The number of keys between two reports of a `fill` or a `dump`. A shorter one shows no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
-/// The most keys of a `fill`. A served cluster cannot be interrupted, and all keys are in memory.
+/// The most keys of a `fill`. All keys are in memory.
 const MAX_FILL: usize = 1_000_000;
 
 /// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.

@@ -195,8 +195,6 @@ pub enum CommandError {
     CannotUndo { why: String, remedy: &'static str },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
     UndoFailed { why: String },
-    /// E143: the command needs delays, and the cluster runs without them.
-    NeedsTime { command: &'static str, instead: &'static str },
     /// E147: the command came over the network, and would open a file on the server.
     OpensFile { command: &'static str, instead: &'static str },
     /// The user interrupted the command. `holds` describes the state, and begins with its punctuation.
@@ -226,7 +224,6 @@ impl CommandError {
             CommandError::Load { source, .. } => Some(source.code()),
             CommandError::File { .. } => Some(ErrorCode::File),
             CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some(ErrorCode::CannotUndo),
-            CommandError::NeedsTime { .. } => Some(ErrorCode::NeedsSimulation),
             CommandError::OpensFile { .. } => Some(ErrorCode::Unsupported),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,
         }
@@ -260,10 +257,6 @@ impl CommandError {
             Self::UndoFailed { why } => {
                 Diagnostic::new(ErrorCode::CannotUndo, format!("the disk failed while going back: {why}"))
                     .hint("restart kvsim: it will recover either the old or the new state")
-            }
-            Self::NeedsTime { command, instead } => {
-                Diagnostic::new(ErrorCode::NeedsSimulation, format!("{command} is not available with --fast"))
-                    .hint(instead.to_owned())
             }
             Self::OpensFile { command, instead } => Diagnostic::new(
                 ErrorCode::Unsupported,

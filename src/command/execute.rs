@@ -4,7 +4,6 @@ use super::grammar::FaultCommand;
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
-use crate::api::backend::no_session;
 use crate::api::error::node_remedy;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
@@ -238,7 +237,6 @@ fn respond<B: Backend>(
             };
             explained(backend, operation, key, put, verbose, next())?
         }
-        Command::Transaction(_) => return Err(no_session().into()),
         Command::ExplainGet { key, verbose, .. } => explained(backend, "get", key, None, verbose, next())?,
         Command::Keys { node: None } => {
             let Scanned { found, skipped } = backend.scan()?;

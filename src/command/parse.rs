@@ -83,7 +83,7 @@ fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
 const MAX_REPEATED: usize = 60;
 
 /// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
-const SUBCOMMANDS: [&str; 3] = ["ui", "guide", "serve"];
+const SUBCOMMANDS: [&str; 2] = ["ui", "guide"];
 
 #[cfg(test)]
 mod tests;

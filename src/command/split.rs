@@ -31,7 +31,7 @@ pub struct Statement {
     pub commented: bool,
 }
 
-/// The most words in a statement, as in a Redis request. This bounds memory: a one-byte word costs some fifty bytes.
+/// The most words in a statement. This bounds memory: a one-byte word costs some fifty bytes.
 pub const MAX_WORDS: usize = 65_536;
 
 /// The longest line, in bytes: the largest value with each byte written `\xHH`, and room for its command.

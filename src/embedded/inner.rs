@@ -16,7 +16,7 @@ use crate::storage::log::SyncPolicy;
 use crate::types::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::types::sync::process::OwnerProcess;
 use crate::types::sync::{Arc, RwLock};
-use crate::types::{Entry, Key, Level, LimitError, NodeId, Time, Value};
+use crate::types::{Entry, Key, LimitError, NodeId, Time, Value};
 
 /// The state behind a [`KeyValueStore`](super::KeyValueStore).
 #[derive(Debug)]
@@ -35,8 +35,6 @@ pub struct StoreInner {
     pub owner: OwnerProcess,
     /// The notes of the recovery.
     pub notes: Vec<String>,
-    /// The default levels of reads and of writes, as indices into [`Level::ALL`].
-    pub levels: [AtomicU8; 2],
     /// The epoch in which a count found all copies of all keys in place.
     pub complete_at: AtomicU64,
     /// The progress of the ring change under way, from 0 to 100.
@@ -50,7 +48,6 @@ impl StoreInner {
     pub fn new(settings: StoreSettings, disk: Arc<dyn Disk>, directory: Option<Directory>) -> StoreInner {
         StoreInner {
             driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
-            levels: [settings.read_level, settings.write_level].map(|level| AtomicU8::new(level as u8)),
             settings,
             stripes: LockStripes::new(),
             commits: RwLock::new(()),
@@ -63,18 +60,6 @@ impl StoreInner {
             progress: AtomicU8::new(0),
             is_scratch: AtomicBool::new(false),
         }
-    }
-
-    /// Returns the default level of reads.
-    #[inline]
-    pub fn read_level(&self) -> Level {
-        Level::ALL[usize::from(self.levels[0].load(Ordering::Relaxed))]
-    }
-
-    /// Returns the default level of writes.
-    #[inline]
-    pub fn write_level(&self) -> Level {
-        Level::ALL[usize::from(self.levels[1].load(Ordering::Relaxed))]
     }
 
     /// Returns the topology in force, to keep.
@@ -114,13 +99,13 @@ impl StoreInner {
     /// Writes one entry. The caller must hold the key's stripe.
     #[inline]
     pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
-        self.stored(self.run(&mut self.driver.start_put(key, entry, self.write_level())))
+        self.stored(self.run(&mut self.driver.start_put(key, entry, self.settings.write_level)))
     }
 
     /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
     pub fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
-        self.visible(self.run(&mut self.driver.start_get(key, self.read_level())))
+        self.visible(self.run(&mut self.driver.start_get(key, self.settings.read_level)))
     }
 
     /// Runs one operation in place: it is too large to be moved on a hot path.
@@ -133,13 +118,13 @@ impl StoreInner {
 
     /// Writes entries in order, with one commit of each log, and returns what `finish` makes of each put.
     pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
-        let level = self.write_level();
+        let level = self.settings.write_level;
         self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level)), finish)
     }
 
     /// Reads keys together, and returns what `finish` makes of each get.
     pub fn get_all<T>(&self, keys: &[Key], finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
-        let level = self.read_level();
+        let level = self.settings.read_level;
         self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level)), finish)
     }
 

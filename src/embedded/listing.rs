@@ -105,7 +105,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
-        StoreScan::new(self.inner(), TokenRange::ALL, None, PAGE).all(|newest| !newest.visible)
+        StoreScan::new(self.inner(), None, PAGE).all(|newest| !newest.visible)
     }
 
     /// Returns the keys that a server holds, as primary or as copy, in byte order. Takes O(keys).
@@ -142,7 +142,7 @@ impl KeyValueStore {
 
     /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        let mut scan = StoreScan::new(self.inner(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
+        let mut scan = StoreScan::new(self.inner(), after.cloned(), limit.saturating_add(1));
         let page = scan.by_ref().take(limit).collect();
         let more = scan.next().is_some();
         (page, more)
@@ -298,9 +298,8 @@ struct KeySummary {
 
 /// A [`MergedScan`] of all servers, which reads their pages itself. The ring may change meanwhile; no lock is held
 /// between two pages.
-pub struct StoreScan<'a> {
+struct StoreScan<'a> {
     inner: &'a StoreInner,
-    range: TokenRange,
     page_size: usize,
     now: Time,
     /// The last key given.
@@ -313,20 +312,14 @@ pub struct StoreScan<'a> {
 }
 
 impl<'a> StoreScan<'a> {
-    /// Scans the keys in `range` after `last`. The caller expects to take about `wanted` of them.
-    pub fn new(inner: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> StoreScan<'a> {
+    /// Scans the keys after `last`. The caller expects to take about `wanted` of them.
+    fn new(inner: &'a StoreInner, last: Option<Key>, wanted: usize) -> StoreScan<'a> {
         let page_size = wanted.clamp(1, PAGE);
         let now = inner.now();
         let topology = inner.topology();
         let replicas: Vec<Arc<Replica>> = inner.driver.nodes().iter().cloned().collect();
         let merged = MergedScan::new(replicas.len());
-        StoreScan { inner, range, page_size, now, last, topology, replicas, merged }
-    }
-
-    /// Returns the servers that hold a value of the last key given.
-    #[cfg(feature = "cli")]
-    pub fn holders(&self) -> Vec<NodeId> {
-        self.merged.holders().iter().map(|replica| self.replicas[*replica].id()).collect()
+        StoreScan { inner, page_size, now, last, topology, replicas, merged }
     }
 
     /// Reads the next page of each server whose page is used up.
@@ -334,13 +327,13 @@ impl<'a> StoreScan<'a> {
         while let Some(replica) = self.merged.needs_page_of() {
             let store = self.replicas[replica].store();
             let (page, has_more) =
-                list_page(store, &self.topology, self.range, self.last.as_ref(), self.page_size, self.now);
+                list_page(store, &self.topology, TokenRange::ALL, self.last.as_ref(), self.page_size, self.now);
             self.merged.add_page(page, has_more);
 
             // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner, and
             // from a newer page of its old owner.
             if self.inner.driver.topology().epoch() != self.topology.epoch() {
-                let restarted = StoreScan::new(self.inner, self.range, self.last.take(), self.page_size);
+                let restarted = StoreScan::new(self.inner, self.last.take(), self.page_size);
                 *self = StoreScan { now: self.now, ..restarted };
             }
         }
@@ -359,7 +352,7 @@ impl Iterator for StoreScan<'_> {
 }
 
 /// The most keys read from a table under its locks at once.
-pub const PAGE: usize = 1_000;
+const PAGE: usize = 1_000;
 
 #[cfg(test)]
 mod tests;

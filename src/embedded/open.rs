@@ -200,13 +200,13 @@ impl StoreInner {
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
         let settled = self.finish_clear(&self.settled_topology()?, cleared_before)?;
         for node in self.servers_where(Replica::has_foreign_data) {
-            self.change(&settled, Change::HandOff(node), &mut |_, _| ())?;
+            self.change(&settled, Change::HandOff(node))?;
         }
 
         let mut restored: Vec<&str> = Vec::new();
         let mut possible_loss = false;
         for node in self.servers_where(Replica::is_recovering) {
-            possible_loss |= self.change(&settled, Change::Restore(node), &mut |_, _| ())?.possible_loss;
+            possible_loss |= self.change(&settled, Change::Restore(node))?.possible_loss;
             if let Some(label) = settled.label(node) {
                 restored.push(label);
             }
@@ -217,7 +217,7 @@ impl StoreInner {
         if !was_closed && !settled.record().members.is_empty() {
             // No floor is raised, so equal replicas write nothing. Garbage is left to the background thread.
             let repair = RingChange::repair_before(Arc::clone(&settled), Time(0), self.now());
-            self.complete(&settled, repair, &mut |_, _| ())?;
+            self.complete(&settled, repair)?;
         }
 
         self.finish_transactions()?;
@@ -241,7 +241,7 @@ impl StoreInner {
         if let Some(version) = logged
             && version > topology.record().cleared_before
         {
-            self.change(topology, Change::Clear(version), &mut |_, _| ())?;
+            self.change(topology, Change::Clear(version))?;
         }
         Ok(self.topology())
     }

@@ -27,11 +27,11 @@ impl StoreInner {
         let topology = self.changeable_topology()?;
         for node in self.servers_where(Replica::has_foreign_data) {
             // If too few of the owners are there, the server keeps the data for a later hand-off.
-            let _ = self.change(&topology, Change::HandOff(node), &mut |_, _| ());
+            let _ = self.change(&topology, Change::HandOff(node));
         }
 
         let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
-        self.complete(&topology, repair, &mut |_, _| ())
+        self.complete(&topology, repair)
     }
 
     /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
@@ -48,7 +48,7 @@ impl StoreInner {
 
         let topology = self.settled_topology()?;
         let collection = RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now());
-        self.complete(&topology, collection, &mut |_, _| ())?;
+        self.complete(&topology, collection)?;
         Ok(equal)
     }
 

@@ -8,7 +8,6 @@ use super::{Error, KeyValueStore, listing};
 use crate::api::Error as ClusterError;
 use crate::api::error::outcome;
 use crate::node::{self, MemberHealth, Rejection, Replica};
-use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyRecord};
@@ -17,8 +16,6 @@ use crate::types::sync::atomic::Ordering;
 use crate::types::sync::{Arc, thread};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
-/// Is called with each request of a ring change, and its receiver.
-type RequestHook<'a> = &'a mut dyn FnMut(NodeId, &Request);
 /// The data that a ring change moved, or its error.
 type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
 
@@ -62,7 +59,7 @@ impl KeyValueStore {
     pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
         check_joiner(label, weight)?;
         let inner = self.try_inner()?;
-        Ok(inner.add(&inner.ring_lock.wait(), label, weight, &mut |_, _| ())?.is_some())
+        Ok(inner.add(&inner.ring_lock.wait(), label, weight)?)
     }
 
     /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of other threads.
@@ -78,15 +75,9 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn try_add_server(&self, label: &str) -> Result<bool, Error> {
-        Ok(self.join(label, 1.0, &mut |_, _| ())?.is_some())
-    }
-
-    /// Like [`try_add_server`](KeyValueStore::try_add_server), with a weight. Returns what moved, or `None` if the server was
-    /// there already.
-    pub(crate) fn join(&self, label: &str, weight: f64, hook: RequestHook) -> ChangeResult<Option<TransferStats>> {
-        check_joiner(label, weight)?;
+        check_joiner(label, 1.0)?;
         let inner = self.try_inner()?;
-        inner.add(&inner.try_ring_lock()?, label, weight, hook)
+        Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
     }
 
     /// Removes a server once the others hold everything it held. Returns false if there was no server of that
@@ -111,7 +102,7 @@ impl KeyValueStore {
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.try_inner()?;
-        was_there(inner.remove(&inner.ring_lock.wait(), label, &mut |_, _| ()))
+        was_there(inner.remove(&inner.ring_lock.wait(), label))
     }
 
     /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
@@ -128,13 +119,8 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
-        was_there(self.leave(label, &mut |_, _| ()))
-    }
-
-    /// Like [`try_remove_server`](KeyValueStore::try_remove_server). Returns what moved, or E133 if the name is unknown.
-    pub(crate) fn leave(&self, label: &str, hook: RequestHook) -> ChangeResult {
         let inner = self.try_inner()?;
-        inner.remove(&inner.try_ring_lock()?, label, hook)
+        was_there(inner.remove(&inner.try_ring_lock()?, label))
     }
 
     /// Returns the servers' names, sorted. A server that is being added or removed counts as before until that has ended.
@@ -259,11 +245,11 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Returns `None` if the server is there already.
-    fn add(&self, _: &RingGuard, label: &str, weight: f64, hook: RequestHook) -> ChangeResult<Option<TransferStats>> {
+    /// Returns false if the server is there already.
+    fn add(&self, _: &RingGuard, label: &str, weight: f64) -> ChangeResult<bool> {
         let topology = self.changeable_topology()?;
         if topology.find(label).is_some_and(|member| *member.label == *label) {
-            return Ok(None);
+            return Ok(false);
         }
 
         let record = topology.record();
@@ -277,48 +263,53 @@ impl StoreInner {
         if opened.is_err() {
             self.remove_directory(label);
         }
-        // The replica must be reachable before the change publishes a topology that names it.
-        self.driver.insert(Arc::new(opened?));
+        self.admit(&topology, member, opened?)?;
+        Ok(true)
+    }
 
-        let joined = self.change(&topology, Change::Add(member), hook);
+    /// Brings a new server into the ring. If that fails, its files are removed where that is safe.
+    pub fn admit(&self, topology: &Arc<Topology>, member: Member, replica: Replica) -> ChangeResult<()> {
+        // The replica must be reachable before the change publishes a topology that names it.
+        self.driver.insert(Arc::new(replica));
+
+        let joined = self.change(topology, Change::Add(member.clone()));
         if joined.is_err() {
-            self.retire_if_known(record.next_node, label);
+            self.retire_if_known(member.id, &member.label);
         }
-        let moved = joined?;
+        joined?;
         // If this fails, the next opening brings FORMAT up to date.
         self.update_manifest();
-        Ok(Some(moved))
+        Ok(())
     }
 
-    fn remove(&self, _: &RingGuard, label: &str, hook: RequestHook) -> ChangeResult {
+    fn remove(&self, _: &RingGuard, label: &str) -> ChangeResult<()> {
         let topology = self.changeable_topology()?;
         let leaver = self.member(label)?.id;
-        let moved = if topology.record().members.len() == 1 {
-            self.remove_last(&topology, leaver)?
+        if topology.record().members.len() == 1 {
+            self.remove_last(&topology, leaver)?;
         } else {
-            let change = self.check_removal(&topology, &BTreeSet::from([leaver]))?;
-            self.change(&topology, change, hook)?
-        };
+            let change = self.check_removal(&topology, leaver)?;
+            self.change(&topology, change)?;
+        }
         self.retire(leaver, label);
-        Ok(moved)
+        Ok(())
     }
 
-    /// Returns the change that removes `leavers`, if the [rule](node::removal) allows it. All servers count as up.
-    pub fn check_removal(&self, topology: &Topology, leavers: &BTreeSet<NodeId>) -> ChangeResult<Change> {
-        node::removal(topology, leavers, false, &|_| MemberHealth::UP, || listing::count(self))
+    /// Returns the change that removes `leaver`, if the [rule](node::removal) allows it. All servers count as up.
+    fn check_removal(&self, topology: &Topology, leaver: NodeId) -> ChangeResult<Change> {
+        node::removal(topology, &BTreeSet::from([leaver]), false, &|_| MemberHealth::UP, || listing::count(self))
             .map_err(|rejection| rejected(rejection, topology))
     }
 
     /// Removes the last server, if it has no keys. No write runs between the count and the fence, so the count decides,
     /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
-    fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult {
+    fn remove_last(&self, topology: &Topology, last: NodeId) -> ChangeResult<()> {
         let _alone = self.stripes.own_all();
-        self.check_removal(topology, &BTreeSet::from([last]))?;
+        self.check_removal(topology, last)?;
 
         // A log that has failed could not record that its server is gone.
         self.sync()?;
-        self.publish_empty_ring(topology)?;
-        Ok(TransferStats::default())
+        self.publish_empty_ring(topology)
     }
 
     pub fn clear_data(&self, _: &RingGuard) -> ChangeResult<()> {
@@ -328,7 +319,7 @@ impl StoreInner {
         }
         // A new version is above that of every write so far, so the clear covers them all.
         let version = self.driver.clock().version();
-        self.change(&topology, Change::Clear(version), &mut |_, _| ())?;
+        self.change(&topology, Change::Clear(version))?;
         Ok(())
     }
 
@@ -383,7 +374,7 @@ impl StoreInner {
         let found = self.topology();
         if found.stage().is_some() {
             // An abort ends it too: the old ring is then in force.
-            self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()), &mut |_, _| ())?;
+            self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()))?;
             for member in found.nodes().iter().filter(|member| self.topology().label(member.id).is_none()) {
                 self.retire(member.id, &member.label);
             }
@@ -392,23 +383,23 @@ impl StoreInner {
     }
 
     /// Runs `change` on `topology` to its end. An abort is an error.
-    pub fn change(&self, topology: &Arc<Topology>, change: Change, hook: RequestHook) -> ChangeResult {
-        self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()), hook)
+    pub fn change(&self, topology: &Arc<Topology>, change: Change) -> ChangeResult {
+        self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()))
     }
 
     /// Like [`StoreInner::change`], for a machine that the caller has made.
-    pub fn complete(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult {
-        match self.drive(topology, change, hook)? {
+    pub fn complete(&self, topology: &Topology, change: RingChange) -> ChangeResult {
+        match self.drive(topology, change)? {
             ChangeOutcome::Complete(moved) => Ok(moved),
             ChangeOutcome::Aborted { silent } => Err(self.aborted(silent, topology)),
         }
     }
 
     /// Runs a change. After an error it stays under way.
-    fn drive(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult<ChangeOutcome> {
+    fn drive(&self, topology: &Topology, change: RingChange) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
         let on_progress = |change: &RingChange| self.progress.store(change.percent(), Ordering::Relaxed);
-        self.driver.change(change, on_progress, hook).map_err(|silent| self.aborted(silent, topology))
+        self.driver.change(change, on_progress).map_err(|silent| self.aborted(silent, topology))
     }
 
     /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.
@@ -474,9 +465,9 @@ fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
 }
 
 /// Turns the result of a removal into true, or into false if there was no such server.
-fn was_there(removed: ChangeResult) -> Result<bool, Error> {
+fn was_there(removed: ChangeResult<()>) -> Result<bool, Error> {
     match removed {
-        Ok(_) => Ok(true),
+        Ok(()) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),
         Err(error) => Err(error.into()),
     }

@@ -203,8 +203,8 @@ impl StoreInner {
 
     /// Returns the tombstone for a key, or `None` if no server can have a value for it.
     pub fn removal(&self, existed: bool) -> Option<Entry> {
-        let read = self.read_level();
-        let write = self.write_level();
+        let read = self.settings.read_level;
+        let write = self.settings.write_level;
         // Unless R + W > N, the read may have missed the value that is to go. With few servers N is below `copies`,
         // so every N up to that is checked.
         let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);

@@ -22,7 +22,6 @@ pub struct MergedScan {
     fronts: BinaryHeap<Reverse<(KeyListing, usize)>>,
     /// The replicas whose page is used up, and that have more keys.
     needed: Vec<usize>,
-    holders: Vec<usize>,
 }
 
 /// A replica's current page, without the key that is at the front.
@@ -39,7 +38,6 @@ impl MergedScan {
             pages: vec![Page::default(); replicas],
             fronts: BinaryHeap::with_capacity(replicas),
             needed: (0..replicas).rev().collect(),
-            holders: Vec::new(),
         }
     }
 
@@ -69,11 +67,6 @@ impl MergedScan {
         self.pages[replica] = Page { rest, has_more };
     }
 
-    /// Returns the replicas that hold a value of the last key given, of any version.
-    pub fn holders(&self) -> &[usize] {
-        &self.holders
-    }
-
     /// Takes the smallest listing, and brings the next one of its page to the front.
     fn take_front(&mut self) -> Option<KeyListing> {
         let mut front = self.fronts.peek_mut()?;
@@ -88,10 +81,6 @@ impl MergedScan {
                 PeekMut::pop(front)
             }
         };
-
-        if listed.visible {
-            self.holders.push(replica);
-        }
         Some(listed)
     }
 }
@@ -101,7 +90,6 @@ impl Iterator for MergedScan {
 
     fn next(&mut self) -> Option<KeyListing> {
         assert!(self.needed.is_empty(), "a missing page may hold a smaller key, or a newer version");
-        self.holders.clear();
 
         // The listings of one key come in the order of their versions, so the last is the newest.
         let mut newest = self.take_front()?;
@@ -164,16 +152,11 @@ mod tests {
             page_size in 1..5_usize,
         ) {
             let listings: Vec<Vec<KeyListing>> = tables.iter().map(listing).collect();
-            let mut expected: BTreeMap<Key, ((Version, bool), Vec<usize>)> = BTreeMap::new();
-            for (replica, listing) in listings.iter().enumerate() {
-                for listed in listing {
-                    let own = (listed.version, listed.visible);
-                    let (newest, holders) = expected.entry(listed.key.clone()).or_insert((own, Vec::new()));
-                    *newest = own.max(*newest);
-                    if listed.visible {
-                        holders.push(replica);
-                    }
-                }
+            let mut expected: BTreeMap<Key, (Version, bool)> = BTreeMap::new();
+            for listed in listings.iter().flatten() {
+                let own = (listed.version, listed.visible);
+                let newest = expected.entry(listed.key.clone()).or_insert(own);
+                *newest = own.max(*newest);
             }
 
             let mut scan = MergedScan::new(listings.len());
@@ -186,10 +169,8 @@ mod tests {
                     scan.add_page(page, rest.next().is_some());
                 }
                 let Some(newest) = scan.next() else { break };
-                let mut holders = scan.holders().to_vec();
-                holders.sort_unstable();
                 last = Some(newest.key.clone());
-                found.push((newest.key, ((newest.version, newest.visible), holders)));
+                found.push((newest.key, (newest.version, newest.visible)));
             }
             prop_assert_eq!(found, Vec::from_iter(expected));
         }

@@ -1,4 +1,4 @@
-//! The HTTP server of a node, or of a whole cluster in one process, for programs and people on this machine.
+//! The HTTP server of a node, for programs and people on this machine.
 //!
 //! | request | answer |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | `GET /keys?after=KEY&limit=N` | 200 with JSON: a page of the node's own table |
 //! | `POST /repair` | 200 with JSON; 503 with the same and an error, if it has left nodes out |
 //! | `POST /clear` | 200 with JSON |
-//! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone, at a node alone |
+//! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone |
 //!
 //! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
 //! a mistake in HTTP itself has the code `KV-E401`. A head that hyper cannot parse, or that is too long, gets only a status from
@@ -40,7 +40,7 @@
 //! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
 //! closed after a chunked body.
 //!
-//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/redis/http.rs`, `tests/cli/ui.rs`.
+//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/processes/http.rs`, `tests/cli/ui.rs`.
 
 mod connection;
 mod counters;
@@ -66,8 +66,8 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use self::counters::HttpCounters;
-use super::limits::{ByteBudget, MAX_CLIENT_MEMORY, descriptors_for_connections};
-use super::service::{PeerService, Service};
+use super::limits::{ByteBudget, descriptors_for_connections};
+use super::service::Service;
 use crate::protocol::wire::MAX_CONTENT_BYTES;
 use crate::remote::Identity;
 use crate::types::DEFAULT_MAX_VALUE;
@@ -101,7 +101,7 @@ impl Default for HttpLimits {
     fn default() -> HttpLimits {
         HttpLimits {
             max_value: DEFAULT_MAX_VALUE,
-            memory: MAX_CLIENT_MEMORY,
+            memory: DEFAULT_MEMORY,
             connections: 256,
             peer_connections: 64,
             turned_away: 64,
@@ -115,14 +115,12 @@ impl Default for HttpLimits {
 }
 
 impl HttpLimits {
-    /// Returns the most file descriptors that the connections take. A request that goes on to the leader takes two.
-    pub(super) fn descriptors(&self) -> usize {
-        2 * (self.connections + self.peer_connections) + self.turned_away
-    }
-
-    /// Lowers the numbers of connections, all by the same factor, so that they take at most `descriptors`.
-    pub(super) fn within(self, descriptors: usize) -> HttpLimits {
-        let share = |count: usize| (count * descriptors / self.descriptors()).min(count).max(1);
+    /// Lowers the numbers of connections, all by the same factor, so that the system has file descriptors for them.
+    pub(super) fn within_system(self) -> HttpLimits {
+        // A request that goes on to the leader takes two.
+        let wanted = 2 * (self.connections + self.peer_connections) + self.turned_away;
+        let available = descriptors_for_connections(wanted);
+        let share = |count: usize| (count * available / wanted).max(1);
         HttpLimits {
             connections: share(self.connections),
             peer_connections: share(self.peer_connections),
@@ -130,18 +128,13 @@ impl HttpLimits {
             ..self
         }
     }
-
-    /// Lowers the numbers of connections to what the system allows, in a process without other clients.
-    pub(super) fn within_system(self) -> HttpLimits {
-        self.within(descriptors_for_connections(self.descriptors()))
-    }
 }
 
-/// The HTTP server of a node or of a cluster.
+/// The HTTP server of a node or of `kvsim ui`.
 #[derive(Clone, Debug)]
 pub struct HttpServer {
     router: Router,
-    /// The node's identity; `None` for a whole cluster.
+    /// The node's identity; `None` for `kvsim ui`.
     identity: Option<Identity>,
     /// The headers that name the node in its responses.
     identity_headers: Vec<(HeaderName, HeaderValue)>,
@@ -165,15 +158,10 @@ impl HttpServer {
         }
     }
 
-    /// Returns a server for a cluster in this process.
-    pub fn new<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
-        routes::server(routes::for_clients(), service, limits)
-    }
-
-    /// Returns a server for a node, which also has the routes for other nodes.
-    pub fn for_node<N: PeerService>(node: N, limits: HttpLimits) -> HttpServer {
+    /// Returns a server for a node.
+    pub fn for_node<S: Service>(node: S, limits: HttpLimits) -> HttpServer {
         let identity = node.identity();
-        let server = routes::server(routes::for_clients().merge(routes::for_peers()), node, limits);
+        let server = routes::server(node, limits);
         HttpServer { identity: Some(identity), identity_headers: identity.headers(), ..server }
     }
 
@@ -275,6 +263,9 @@ pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
 
 /// The longest body of a transaction, in bytes. Parsing it may take a few times as much memory.
 pub const MAX_TRANSACTION_BODY: usize = 8 << 20;
+
+/// The default of [`HttpLimits::memory`], in bytes.
+const DEFAULT_MEMORY: usize = 256 << 20;
 
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);

@@ -60,5 +60,3 @@ fn raise_file_limit(_needed: u64) -> Option<u64> {
 
 /// The descriptors that are asked for besides those of connections: enough for 64 logs with all their files open.
 const SPARE_DESCRIPTORS: usize = 4_096;
-/// The most bytes that the requests and replies of all clients of one port may hold.
-pub const MAX_CLIENT_MEMORY: usize = 256 << 20;

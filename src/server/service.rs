@@ -1,4 +1,4 @@
-//! The interface between the HTTP server and what it serves: one node, or a whole cluster in one process.
+//! The interface between the HTTP server and the node that it serves. Tests put a fake behind it.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,8 +9,8 @@ use crate::remote::Identity;
 pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Time};
 
-/// The requests of clients and operators. A service is cheap to clone, may be called from any task, and answers each call by its
-/// deadline.
+/// The requests of clients, operators and other nodes. A service is cheap to clone, may be called from any task, and answers each
+/// call by its deadline.
 pub trait Service: Clone + Send + Sync + 'static {
     /// Carries out a request for a key, or a transaction. Without a `timeout`, the server's own counts.
     fn request(
@@ -31,15 +31,12 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// Returns the reason why clients cannot be served, if there is one.
     fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;
 
-    /// Lists at most `limit` keys behind `after`, from this node's own table or from all nodes of a cluster.
+    /// Lists at most `limit` keys behind `after`, from this node's own table.
     fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
 
     /// Has the leader make a change, and returns the report when it is finished.
     fn change(&self, change: AdminChange) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
-}
 
-/// The requests of other nodes, to a node that runs as a process of its own.
-pub trait PeerService: Service {
     /// Returns the node's identity.
     fn identity(&self) -> Identity;
 
@@ -70,7 +67,7 @@ pub enum AdminChange {
     Clear,
 }
 
-/// A read-only view of a node or a cluster.
+/// A read-only view of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StatusView {
     /// The node itself, its leader, its epoch.

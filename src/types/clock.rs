@@ -1,5 +1,5 @@
-//! The machine's clocks and its boot id, for the runtimes: the embedded store, node processes and servers. The modules below
-//! this one take time as an argument.
+//! The machine's clocks and its boot id, for the runtimes: the embedded store and node processes. The modules below this
+//! one take time as an argument.
 //!
 //! Tests: `types/clock/time/tests.rs`, and the tests in `types/clock/boot_id.rs`.
 

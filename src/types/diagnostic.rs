@@ -61,8 +61,6 @@ named_enum! {
         SettingConflict = "KV-E140",
         /// E142: the session cannot go back.
         CannotUndo = "KV-E142",
-        /// E143: the command is not available with `--fast`.
-        NeedsSimulation = "KV-E143",
         /// E144: the address cannot be bound.
         CannotListen = "KV-E144",
         /// E145: no node answers.

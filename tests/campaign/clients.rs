@@ -72,7 +72,7 @@ impl PlanClients {
     pub fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
         let now = cluster.now();
         let period = cluster.linearizable_since();
-        for (id, answer) in cluster.take_answers(|_| true) {
+        for (id, answer) in cluster.take_answers() {
             let Some((request, start)) = self.open.remove(&id) else { continue };
             self.hot.end(cluster, id, &answer);
             self.transactions.end(cluster, id, &answer);

@@ -94,8 +94,8 @@ fn conflicting_flag_is_refused() {
 fn conflicting_flag_of_a_server_exits_with_2() {
     let folder = temporary();
     on_directory(folder.path(), "put a 1", &["--nodes", "1"]);
-    let serve = ["serve", "--redis", "127.0.0.1:0", "--data-dir", "d", "--vnodes", "64"];
-    let output = kvsim(folder.path()).args(serve).timeout(Duration::from_secs(60)).output().expect("the program");
+    let ui = ["ui", "--no-open", "--data-dir", "d", "--vnodes", "64"];
+    let output = kvsim(folder.path()).args(ui).timeout(Duration::from_secs(60)).output().expect("the program");
     let said = text(&output.stderr);
     assert!(said.starts_with("KV-E140 "), "{said}");
     assert_eq!(output.status.code(), Some(2));

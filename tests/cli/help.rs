@@ -105,7 +105,7 @@ fn printed(arguments: &str) -> String {
 #[test]
 fn help_covers_commands_and_terms() {
     assert_eq!(printed("help"), printed("--help"));
-    assert_eq!(printed("help serve"), printed("serve --help"));
+    assert_eq!(printed("help node"), printed("node --help"));
     assert!(printed("help quorum").starts_with("A quorum is a majority"));
     assert!(printed("help addnode").contains("Example: addnode node4"));
     assert!(["completions", "--interactive", "--cache-entries"].iter().all(|word| printed("help all").contains(word)));
@@ -125,8 +125,8 @@ fn subcommand_help_hides_unsupported_flags() {
         assert!(!benchmark.contains(refused), "{refused} is in\n{benchmark}");
     }
     assert!(!printed("completions --help").contains("--data-dir"));
-    let serve = printed("serve --help");
-    assert!(serve.contains("--seed <N>") && !serve.contains("--format") && !serve.contains("--bail"), "{serve}");
+    let ui = printed("ui --help");
+    assert!(ui.contains("--seed <N>") && !ui.contains("--format") && !ui.contains("--bail"), "{ui}");
     assert!(printed("run --help").contains("--bail"));
 }
 
@@ -140,11 +140,10 @@ fn unsupported_global_flags_are_rejected() {
         assert!(said.contains("does not take --bail"), "{said}");
     }
     for (arguments, refused) in [
-        ("serve --bail", "serve does not take --bail"),
-        ("--format json serve", "serve does not take --format"),
-        ("serve --realtime --format text", "serve does not take --format"),
-        ("serve --fast --format json", "serve --fast does not take --format"),
-        ("serve --fast --seed 2", "serve --fast does not take --seed"),
+        ("ui --bail", "ui does not take --bail"),
+        ("--format json ui", "ui does not take --format"),
+        ("ui --no-open --format text", "ui does not take --format"),
+        ("node 8081 --seed 2", "node does not take --seed"),
     ] {
         let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), String::new()), "{arguments}");
@@ -175,9 +174,10 @@ fn man_pages_cover_program_and_subcommands() {
     assert!(!benchmark.contains("cache\\-entries"), "{benchmark}");
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
-    assert!(text(&unknown.stderr).contains(
-        "expected one of run, demo, lesson, ui, benchmark, check, node, serve, client, completions, guide, man"
-    ));
+    assert!(
+        text(&unknown.stderr)
+            .contains("expected one of run, demo, lesson, ui, benchmark, check, node, client, completions, guide, man")
+    );
 }
 
 #[test]

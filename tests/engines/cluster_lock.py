@@ -21,7 +21,7 @@ with subprocess.Popen(arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, 
     client = RedisCluster(host=host, port=int(port), retry=Retry(ConstantBackoff(0.5), 120))
 
     def count_visits(times):
-        """Lock is written in Lua, and the visits are a list: `kvsim serve` has neither."""
+        """Lock is written in Lua, and the visits are a list."""
         for _ in range(times):
             with client.lock("{visits}:lock", timeout=120):
                 client.rpush("{visits}", client.llen("{visits}"))

@@ -2,7 +2,7 @@
 //!
 //! `cargo run --release --manifest-path benches/peers/Cargo.toml [TABLE [KEYS [ROUNDS]]]`
 //!
-//! The tables `redis` and `etcd` need those programs. The program `kvsim` is built, unless `KVSIM` names one.
+//! The table `etcd` needs that program. The program `kvsim` is built, unless `KVSIM` names one.
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark needs the clock")]
 
@@ -22,7 +22,7 @@ use anyhow::{Context, Result, ensure};
 use library::HOT_KEYS;
 use table::Plan;
 
-const TABLES: [&str; 5] = ["prompt", "library", "parts", "redis", "etcd"];
+const TABLES: [&str; 4] = ["prompt", "library", "parts", "etcd"];
 
 fn main() -> Result<()> {
     let wanted = env::args().nth(1).unwrap_or("all".to_owned());
@@ -39,7 +39,6 @@ fn main() -> Result<()> {
             "prompt" => prompt::compare(&plan, &program()?),
             "library" => library::compare(&plan),
             "parts" => parts::compare(&plan),
-            "redis" => servers::compare_with_redis(&plan, &program()?),
             _ => servers::compare_with_etcd(&plan, &program()?),
         }?;
     }

@@ -185,7 +185,7 @@ impl Experiment<'_> {
             }
 
             cluster.step();
-            for (id, answer) in cluster.take_answers(|_| true) {
+            for (id, answer) in cluster.take_answers() {
                 let Some(trial) = open.remove(&id) else { continue };
                 match answer {
                     Ok(OpReport::Written(report)) => {

@@ -4,7 +4,7 @@
 //! ever written (KV-4). It detects [writes lost](lost_writes) to clock skew and to conflicts. It also knows which versions
 //! power losses took from which nodes: a write may be missing once every node that confirmed it has lost it.
 //!
-//! Caveats: a key takes about 160 bytes, and each overwrite some 15 more until memory is [limited](AckHistory::limit_memory).
+//! Caveats: a key takes about 160 bytes, and each overwrite some 15 more up to [`MAX_OVERWRITES`].
 //! A node that confirms a version again after losing it still counts as having lost it. After a reopening, the newest
 //! recovered version of each key counts as acknowledged.
 
@@ -51,8 +51,6 @@ pub struct AckHistory {
     pub(in crate::cluster) is_recovered: bool,
     pub(in crate::cluster) lost_to_skew: HiddenWrites,
     pub(in crate::cluster) lost_to_conflict: HiddenWrites,
-    /// The number of keys at which deleted keys are forgotten; `None` unless memory is limited.
-    sweeps_at: Option<usize>,
 }
 
 /// The effect of a power loss on one key: `node` had the version `had` before, and only `kept` after it.
@@ -239,13 +237,6 @@ impl KeyHistory {
             expiring.extend(cleared.map(|(version, _)| (version, Time(0))));
         }
     }
-
-    /// Returns true if the key has no value and no newer delete is under way.
-    fn can_be_forgotten(&self, now: Time) -> bool {
-        let deleting = self.special.as_ref().and_then(|special| special.deleting.last());
-        let Some(write) = &self.acked else { return deleting.is_none() };
-        write.is_gone(now) && deleting <= Some(&write.version)
-    }
 }
 
 /// Replaces the versions, each with the point from which it may be gone, by one pair that excuses all of them.
@@ -301,7 +292,8 @@ impl AckHistory {
             summarize(&mut special.rewritten);
         }
         if self.overwritten.len() > MAX_OVERWRITES {
-            self.forget_entries();
+            self.forgets_entries = true;
+            self.overwritten = HashSet::default();
         }
     }
 
@@ -439,25 +431,6 @@ impl AckHistory {
         }
     }
 
-    /// Makes memory grow only with the keys that have a value, not with the writes. This turns KV-4 off.
-    pub(in crate::cluster) fn limit_memory(&mut self) {
-        self.sweeps_at = Some(MIN_SWEEP_KEYS);
-        self.forget_entries();
-    }
-
-    fn forget_entries(&mut self) {
-        self.forgets_entries = true;
-        self.overwritten = HashSet::default();
-    }
-
-    /// Forgets the keys without a value, whenever the number of keys has doubled.
-    fn sweep(&mut self, now: Time) {
-        if self.sweeps_at.is_some_and(|limit| self.keys.len() >= limit) {
-            self.keys.extract_if(|_, history| history.can_be_forgotten(now));
-            self.sweeps_at = Some(MIN_SWEEP_KEYS.max(2 * self.keys.len()));
-        }
-    }
-
     /// Returns the number of keys, and of hashes of overwritten entries.
     #[cfg(test)]
     pub(in crate::cluster) fn size(&self) -> (usize, usize) {
@@ -506,8 +479,8 @@ impl AckHistory {
         live.filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
     }
 
-    /// Returns true if a client wrote exactly this entry, or if memory is limited. A value that has expired by `now` may
-    /// have become a tombstone.
+    /// Returns true if a client wrote exactly this entry, or if entries are forgotten. A value that has expired by `now`
+    /// may have become a tombstone.
     pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
         let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
         let special = || self.get(key)?.special.as_ref();
@@ -566,8 +539,6 @@ impl AckHistory {
 
 /// The hashes of this many overwritten entries take about 20 MB.
 const MAX_OVERWRITES: usize = 1_500_000;
-/// Fewer keys are not worth a sweep.
-const MIN_SWEEP_KEYS: usize = 4_096;
 /// The most violations of one kind that are kept. More would say nothing new.
 pub(in crate::cluster) const MAX_FINDINGS: usize = 20;
 

@@ -66,7 +66,7 @@ impl Checkers {
         }
 
         // If a clock was set back meanwhile, the replicas may have answered while that version was still of the present.
-        let is_future = is_from_future(earlier, world.clients_now_at(node)) && world.faults.clock_set_back < started;
+        let is_future = is_from_future(earlier, world.now_at(node)) && world.faults.clock_set_back < started;
         let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
         let may_have_lost = |node: &NodeId| self.acks.may_have_lost(world, *node, &answer.key, earlier);
         if is_future && is_kept && !world.labels.keys().any(may_have_lost) {

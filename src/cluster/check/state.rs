@@ -118,7 +118,7 @@ impl StateCheck<'_> {
                 notes.push(format!("acknowledged writes lost to {cause}: {count}; metrics lists them"));
             }
         }
-        if acks.forgets_entries && !world.is_served {
+        if acks.forgets_entries {
             notes.push("KV-4 is not checked: the session has too many writes to remember their values".to_owned());
         }
         if acks.is_recovered {

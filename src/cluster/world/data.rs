@@ -9,21 +9,7 @@ use crate::protocol::transaction::is_committed;
 use crate::storage::StorageError;
 use crate::storage::key_map::KeyMap;
 use crate::storage::store::KeyListing;
-use crate::types::{Entry, Key, KeyCounts, NodeId, Token, TokenRange, Value, Version};
-
-/// Statistics that need no scan of the keys.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct QuickStats {
-    /// The members, including those that are joining or leaving.
-    pub(crate) nodes: usize,
-    pub(crate) nodes_up: usize,
-    /// The keys with a value, summed over the nodes that are up. Expired keys count until they are dropped.
-    pub(crate) held: KeyCounts,
-    /// The size of the logs of the nodes that are up.
-    pub(crate) log_bytes: u64,
-    /// True if the logs are real files.
-    pub(crate) is_on_disk: bool,
-}
+use crate::types::{Entry, Key, NodeId, TokenRange, Value, Version};
 
 impl World {
     /// Returns the hash, the token and the preference list of a key.
@@ -83,20 +69,14 @@ impl World {
 
     /// Returns the keys with a visible value on a node; none if it is down.
     pub(crate) fn live_keys(&self, id: NodeId) -> Vec<Key> {
-        let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
+        let (listing, _) = self.list_node(id, None, usize::MAX);
         listing.into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect()
     }
 
     /// Returns a page of a node's table, and true if there is more. This works even if its log has failed.
-    pub(crate) fn list_node(
-        &self,
-        id: NodeId,
-        range: TokenRange,
-        after: Option<&Key>,
-        limit: usize,
-    ) -> (Vec<KeyListing>, bool) {
+    fn list_node(&self, id: NodeId, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let Some(store) = self.store(id) else { return (Vec::new(), false) };
-        list_page(store, &self.topology, range, after, limit, self.now)
+        list_page(store, &self.topology, TokenRange::ALL, after, limit, self.now)
     }
 
     /// Calls `show` with every entry of a node that is up, in the order of its log. It bypasses the cache and the counters.
@@ -227,61 +207,34 @@ impl World {
         Some(entry.and_then(|entry| entry.visible(self.now).cloned()))
     }
 
-    /// Returns about `limit` visible keys from token `from` on, and the token at which to continue.
-    ///
-    /// The keys are in (token, key) order. A page holds all keys of a token, or none of them.
-    pub(crate) fn keys_from(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        let (merged, next) = self.merge_pages(TokenRange { first: from, ..TokenRange::ALL }, None, limit.max(1));
-        if next == Some(from) {
-            // This one token has more keys than fit into the page.
-            return self.keys_from(from, limit.max(1).saturating_mul(2));
-        }
-
-        // From `next` on, the page of some node is incomplete, and a newer version or a tombstone may be missing.
-        let is_wanted = |listed: &KeyListing| {
-            self.has_value(&listed.key, listed.visible, listed.has_intent)
-                && next.is_none_or(|next| listed.key.token() < next)
-        };
-        (merged.into_iter().filter(is_wanted).map(|listed| listed.key).collect(), next)
-    }
-
     /// Returns at most `limit` keys after `after` with their newest versions, and true if there are more.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        let (mut merged, next) = self.merge_pages(TokenRange::ALL, after, limit.max(1));
-        let has_more = next.is_some() || merged.len() > limit;
+        let mut pages = Vec::new();
+        let mut has_more = false;
+        for id in self.nodes.keys() {
+            let (page, is_cut_off) = self.list_node(*id, after, limit.max(1));
+            has_more |= is_cut_off;
+            pages.push(page);
+        }
+
+        let mut merged: Vec<KeyListing> = MergedScan::of_pages(pages).collect();
+        has_more |= merged.len() > limit;
         merged.truncate(limit);
         (merged, has_more)
     }
 
-    /// Merges one page of each node that is up, keeping the newest version of each key. Also returns the first token
-    /// at which some node's page was cut off.
-    fn merge_pages(&self, range: TokenRange, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, Option<Token>) {
-        let mut pages = Vec::new();
-        let mut next: Option<Token> = None;
-        for id in self.nodes.keys() {
-            let (page, has_more) = self.list_node(*id, range, after, limit);
-            if has_more && let Some(last) = page.last() {
-                let cut_at = last.key.token();
-                next = Some(next.map_or(cut_at, |earlier| earlier.min(cut_at)));
-            }
-            pages.push(page);
-        }
-        (MergedScan::of_pages(pages).collect(), next)
+    /// Returns the keys with a value, summed over the nodes that are up. It needs no scan, so expired keys count until
+    /// they are dropped.
+    pub(crate) fn held_copies(&self) -> u64 {
+        let cleared_before = self.topology.record().cleared_before;
+        let replicas = self.processes().map(|(_, process)| process.replica());
+        // A node that has not heard of a clearing yet still holds the cleared keys.
+        let current = replicas.filter(|replica| replica.topology().record().cleared_before >= cleared_before);
+        current.map(|replica| replica.store().stats().keys).sum()
     }
 
-    /// Returns the statistics that need no scan of the keys.
-    pub(crate) fn quick_stats(&self) -> QuickStats {
-        let is_on_disk = self.dir.directory.is_locked();
-        let mut total = QuickStats { nodes: self.nodes.len(), is_on_disk, ..QuickStats::default() };
-        for (_, process) in self.processes() {
-            let stats = process.replica().store().stats();
-            total.nodes_up += 1;
-            // A node that has not heard of a clearing yet still holds the cleared keys.
-            if process.replica().topology().record().cleared_before >= self.topology.record().cleared_before {
-                total.held.add(&stats.databases);
-            }
-            total.log_bytes += stats.log_bytes;
-        }
-        total
+    /// Returns the size of the logs of the nodes that are up.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.processes().map(|(_, process)| process.replica().store().stats().log_bytes).sum()
     }
 }

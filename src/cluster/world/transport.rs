@@ -74,7 +74,6 @@ impl World {
         if self.same_process(id, generation).is_none() {
             return false;
         }
-        self.disk_work += 1;
 
         let Some(result) = self.step_node(id, |node, now| node.commit(|| *now)).flatten() else { return false };
         sink.observe(self, Observation::Committed { node: id, result: &result });

@@ -21,7 +21,6 @@ pub(super) fn running_change(out: &mut TextWriter, change: Option<&ChangeUnderWa
 }
 
 pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
-    // The embedded store counts no operations, because that would slow its calls down.
     if out.base == TimeBase::Virtual || stats.operations.issued > 0 {
         out.lead(&operations(stats.operations));
     }

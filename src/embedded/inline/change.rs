@@ -20,7 +20,7 @@ const MAX_FRUITLESS_WAITS: u32 = 100;
 impl InlineDriver {
     /// Runs a ring change to its end. A joining node must have been inserted.
     ///
-    /// `on_progress` sees the change after each published stage and each round of answers. `on_request` sees each request.
+    /// `on_progress` sees the change after each published stage and each round of answers.
     ///
     /// # Errors
     /// Returns a node whose log has failed, and without which the change can neither end nor abort. The change
@@ -29,7 +29,6 @@ impl InlineDriver {
         &self,
         mut change: RingChange,
         mut on_progress: impl FnMut(&RingChange),
-        on_request: &mut dyn FnMut(NodeId, &Request),
     ) -> Result<ChangeOutcome, NodeId> {
         let mut round = CommitRound::new(self);
         let mut fruitless = 0;
@@ -39,7 +38,6 @@ impl InlineDriver {
             let mut requests = Vec::new();
             let mut step = change.poll();
             while let ChangeStep::Send { to, id, request } = step {
-                on_request(to, &request);
                 requests.push((to, id, request));
                 step = change.poll();
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::*;
 use crate::protocol::message::{Origin, Request};
 use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
-use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange};
+use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
 use crate::ring::Member;
 use crate::ring::topology::{Stage, TopologyRecord};
 use crate::storage::cache::CacheLimit;
@@ -51,7 +51,7 @@ impl Cluster {
 
     fn change(&self, change: Change) -> Result<ChangeOutcome, NodeId> {
         let topology = self.driver.topology().clone();
-        self.driver.change(RingChange::new(topology, change, self.driver.clock().now()), |_| (), &mut |_, _| ())
+        self.driver.change(RingChange::new(topology, change, self.driver.clock().now()), |_| ())
     }
 
     fn steps(&self) -> Vec<u64> {
@@ -138,17 +138,27 @@ fn gc_of_equal_replicas_skips_comparison() {
     assert!(matches!(cluster.run_put(key("key"), tombstone, Level::All), Ok(Outcome::Stored { .. })));
     let gc_candidates = || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
     assert_eq!(gc_candidates(), 3);
-    let change = RingChange::collect_garbage(cluster.driver.topology().clone(), cluster.driver.clock().now(), Time(1));
+    let now = cluster.driver.clock().now();
+    let mut change = RingChange::collect_garbage(cluster.driver.topology().clone(), now, Time(1));
     let mut asked = Vec::new();
-    let ended = cluster.driver.change(change, |_| (), &mut |_, request| {
-        asked.push(match request {
-            Request::Fence { .. } => "fence",
-            Request::Sync { .. } => "sync",
-            Request::RaiseFloor { .. } => "raise",
-            other => panic!("{other:?}"),
-        });
-    });
-    assert!(matches!(ended, Ok(ChangeOutcome::Complete(_))), "{ended:?}");
+    // The test delivers the requests itself, to see them.
+    let ended = loop {
+        match change.poll() {
+            ChangeStep::Send { to, id, request } => {
+                asked.push(match &request {
+                    Request::Fence { .. } => "fence",
+                    Request::Sync { .. } => "sync",
+                    Request::RaiseFloor { .. } => "raise",
+                    other => panic!("{other:?}"),
+                });
+                let staged = cluster.driver.nodes().get(to).unwrap().stage(now, &request);
+                change.on_reply(to, id, staged.map(|staged| staged.reply));
+            }
+            ChangeStep::Done(outcome) => break outcome,
+            ChangeStep::Publish(_) | ChangeStep::Wait => panic!("every request is answered, and the ring stays"),
+        }
+    };
+    assert!(matches!(ended, ChangeOutcome::Complete(_)), "{ended:?}");
     asked.dedup();
     assert_eq!(asked, ["fence", "sync", "raise"]);
     assert_eq!(gc_candidates(), 0);
@@ -228,15 +238,11 @@ fn blocked_change_names_blocking_node() {
     let change = Change::Add(cluster.open());
     let topology = cluster.driver.topology().clone();
     let change = RingChange::new(topology, change, cluster.driver.clock().now());
-    let ended = cluster.driver.change(
-        change,
-        |change| {
-            if change.stage() == Some(Stage::ReadBoth) {
-                cluster.disks.iter().for_each(|disk| disk.set_room(Some(0)));
-            }
-        },
-        &mut |_, _| (),
-    );
+    let ended = cluster.driver.change(change, |change| {
+        if change.stage() == Some(Stage::ReadBoth) {
+            cluster.disks.iter().for_each(|disk| disk.set_room(Some(0)));
+        }
+    });
     assert!(matches!(ended, Err(NodeId(1 | 2))), "{ended:?}");
     assert!(cluster.driver.topology().stage().is_some(), "it stays under way");
 }

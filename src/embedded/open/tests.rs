@@ -732,12 +732,10 @@ fn joiner_with_failed_log_is_removed() {
     let disk = MemoryDisk::new();
     let store = store_on(Arc::new(disk.clone()), SyncPolicy::Always);
     store.add_server("a").unwrap();
-    let joiner = store.inner().topology().record().next_node;
-    let mut break_log = |_, _: &_| {
-        if let Some(replica) = store.inner().driver.nodes().get(joiner) {
-            replica.store().stop("b", &std::io::Error::other("broken"));
-        }
-    };
-    assert!(store.join("b", 1.0, &mut break_log).is_err());
+    let topology = store.inner().topology();
+    let joiner = Member { id: topology.record().next_node, label: "b".into(), vnodes: 8 };
+    let replica = store.inner().open_joiner(&joiner).unwrap();
+    replica.store().stop("b", &std::io::Error::other("broken"));
+    assert!(store.inner().admit(&topology, joiner, replica).is_err());
     assert_eq!(disk.list("").unwrap(), ["a/"]);
 }

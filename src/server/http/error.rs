@@ -110,7 +110,7 @@ impl From<Error> for HttpError {
             | ErrorCode::NoQuorum
             | ErrorCode::Unavailable
             | ErrorCode::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
-            ErrorCode::NeedsSimulation | ErrorCode::Unsupported => StatusCode::NOT_IMPLEMENTED,
+            ErrorCode::Unsupported => StatusCode::NOT_IMPLEMENTED,
             ErrorCode::Timeout => StatusCode::GATEWAY_TIMEOUT,
             ErrorCode::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,

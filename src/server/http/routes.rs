@@ -21,11 +21,11 @@ use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
 use crate::remote::transaction::{decode_request, encode_response};
-use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
+use crate::server::service::{AdminChange, KeyListing, Service, StatusView};
 use crate::types::{Value, Version};
 
 /// The state that all handlers share.
-pub struct AppState<S> {
+struct AppState<S> {
     service: S,
     limits: HttpLimits,
     counters: Arc<HttpCounters>,
@@ -38,21 +38,16 @@ type App<S> = State<Arc<AppState<S>>>;
 #[derive(Clone)]
 struct Unrouted;
 
-/// Returns a server that answers these routes from `service`.
-pub fn server<S: Service>(routes: Router<Arc<AppState<S>>>, service: S, limits: HttpLimits) -> HttpServer {
+/// Returns a server that answers all routes from `service`.
+pub fn server<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
     let counters = Arc::<HttpCounters>::default();
     let state = Arc::new(AppState { service, limits, counters: Arc::clone(&counters) });
-    let router = routes.method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
+    let router = routes().method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
     HttpServer::with_router(router, limits, counters)
 }
 
-/// Returns the routes for other nodes.
-pub fn for_peers<N: PeerService>() -> Router<Arc<AppState<N>>> {
-    Router::new().route("/peer/frames", post(frames)).route("/peer/join", post(admit))
-}
-
-/// Returns the routes for clients. A route with a parameter needs an arm in [`pattern`].
-pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
+/// Returns the routes. A route with a parameter needs an arm in [`pattern`].
+fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
     let key = get(read).put(write).post(write).delete(delete_key);
     Router::new()
         // A catch-all does not match the empty key, which has an error of its own.
@@ -72,6 +67,8 @@ pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/clear", post(clear))
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
+        .route("/peer/frames", post(frames))
+        .route("/peer/join", post(admit))
 }
 
 async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
@@ -224,7 +221,7 @@ async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpErro
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
-async fn frames<N: PeerService>(app: App<N>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
+async fn frames<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     if Identity::from_headers(&headers).is_none() {
         return Err(HttpError::bad_request("the kvsim-cluster header is missing", "set it to the cluster ID"));
@@ -237,7 +234,7 @@ async fn frames<N: PeerService>(app: App<N>, uri: Uri, headers: HeaderMap, body:
     Err(HttpError::bad_request("this node cannot decode these frames", "run the same version of kvsim on all nodes"))
 }
 
-async fn admit<N: PeerService>(app: App<N>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn admit<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     let joiner = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
     let response = app.service.admit(joiner).await?;

@@ -487,17 +487,6 @@ fn idle_clients_do_not_block_peers() {
 }
 
 #[test]
-fn in_process_cluster_has_no_peer_routes() {
-    let server = Server::of_cluster();
-    assert_eq!(server.ask("GET", "/healthz", "").status, 200);
-    for path in ["/peer/frames", "/peer/join"] {
-        let reply = server.connect().ask("POST", path, "Kvsim-Cluster: 0000000000000abc\r\n", "");
-        assert_eq!((reply.status, reply.code().as_deref()), (404, Some("KV-E401")), "{path}");
-    }
-    assert_eq!(server.fake.last_call(), "");
-}
-
-#[test]
 fn idle_timeout_spares_busy_connections() {
     let span = Duration::from_millis(200);
     let server = Server::start(HttpLimits { idle: span, ..HttpLimits::default() });

@@ -81,7 +81,7 @@ impl NodeError {
                 ErrorCode::WrongDirectoryKind,
                 format!("{directory} holds several nodes ({labels}), but kvsim node runs only one"),
             )
-            .hint("open it with kvsim serve --fast, or choose another --data-dir"),
+            .hint("open it with the library (kvsim guide library), or choose another --data-dir"),
             Self::OtherCluster { address, directory } => Diagnostic::new(
                 ErrorCode::SettingConflict,
                 format!("--join {address} conflicts with {directory}, which belongs to another cluster"),

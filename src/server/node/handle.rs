@@ -14,7 +14,7 @@ use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
-use crate::server::service::{AdminChange, KeyListing, PeerService, Service, StatusView};
+use crate::server::service::{AdminChange, KeyListing, Service, StatusView};
 use crate::types::{Key, Time};
 
 /// The sending end of the event loop's queue.
@@ -140,9 +140,7 @@ impl Service for NodeHandle {
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {
         self.call(Rpc::new(RpcRequest::Change(change))).await
     }
-}
 
-impl PeerService for NodeHandle {
     fn identity(&self) -> Identity {
         self.identity
     }

@@ -1,4 +1,4 @@
-//! Admin commands that overlap, as those of several clients of `kvsim serve` do. Each must get its own result (MOVE-5).
+//! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
 
 use kvsim::api::{AdminResult, Error};
 use kvsim::internals::rig::{Rig, violation};

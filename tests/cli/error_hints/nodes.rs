@@ -1,13 +1,13 @@
 //! The hints of errors about live nodes.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::process::{Child, Command, Output, Stdio};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::process::{Command, Output};
 
 use super::{assert_advises, damaged_formats};
 use crate::cli::{kvsim, text};
-use crate::processes::world::{Client, Node, PATIENCE, World, get, patiently, put};
+use crate::processes::world::{Client, Node, World, get, put};
 
 fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
     let mut client = kvsim(&std::env::temp_dir());
@@ -16,42 +16,6 @@ fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
         .args(flags)
         .output()
         .unwrap()
-}
-
-/// A `kvsim serve`, which ends with the test.
-struct Server {
-    process: Child,
-    redis: String,
-    http: Node,
-}
-
-impl Server {
-    fn start(flags: &[&str]) -> Server {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-        command.args(["serve", "--redis", "127.0.0.1:0", "--http", "127.0.0.1:0"]).args(flags);
-        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
-        let urls = lines.find_map(|line| Some(line.split_once("redis://")?.1.to_owned())).unwrap();
-        let (redis, port) = urls.split_once(", http://127.0.0.1:").unwrap();
-        let port = port.parse().unwrap();
-        Server { process, redis: redis.to_owned(), http: Node { first: port, port } }
-    }
-
-    /// Returns the raw reply to an inline Redis command.
-    fn ask(&self, command: &str) -> String {
-        let (mut stream, mut replies) = (TcpStream::connect(&self.redis).unwrap(), String::new());
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.write_all(format!("{command}\r\nQUIT\r\n").as_bytes()).unwrap();
-        stream.read_to_string(&mut replies).unwrap();
-        replies.strip_suffix("\r\n+OK\r\n").unwrap().to_owned()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 /// The guide offers the file of another member in place of a backup.
@@ -105,13 +69,17 @@ fn e102_node_without_recover_founds_cluster() {
 }
 
 #[test]
-fn e106_server_opens_several_nodes() {
+fn e106_library_opens_several_nodes() {
     let (world, node) = (World::new(), Node::new());
-    let directory = world.directory(node.port);
-    let flags = ["--fast", "--sync", "always", "--data-dir", directory.to_str().unwrap()];
-    assert_eq!(Server::start(&flags).ask("SET apple red"), "+OK");
-    assert_advises(&world.refused(node.port, &[]), "KV-E106", "open it with kvsim serve --fast");
-    assert_eq!(Server::start(&flags).ask("GET apple"), "$3\r\nred");
+    let open = || kvsim::KeyValueStore::builder().directory(world.directory(node.port)).build().unwrap();
+    let store = open();
+    for server in ["a", "b"] {
+        store.add_server(server).unwrap();
+    }
+    store.set("apple", "red").unwrap();
+    drop(store);
+    assert_advises(&world.refused(node.port, &[]), "KV-E106", "open it with the library");
+    assert_eq!(open().get("apple").unwrap().unwrap(), b"red");
 }
 
 #[test]
@@ -126,17 +94,6 @@ fn e134_member_with_empty_directory_is_rebuilt() {
     assert_advises(&world.refused(nodes[1].port, &flags[2..]), "KV-E134", &flags.join(" "));
     world.start(nodes[1], &flags);
     assert_eq!(world.until("it is rebuilt", || get(nodes[1], "apple?consistency=all")), "red");
-}
-
-#[test]
-fn e136_restarted_node_is_healthy() {
-    let server = Server::start(&["--nodes", "1"]);
-    let health = || Client::new().ask(server.http, "GET", "/healthz", b"").unwrap();
-    server.ask("KVSIM \"kill node1\"");
-    let (_, body) = patiently("it is down", || Some(health()).filter(|(status, _)| *status == 503));
-    assert!(body.contains("KV-E136") && body.contains("restart NODE"), "{body}");
-    server.ask("KVSIM \"restart node1\"");
-    patiently("it is healthy", || (health().0 == 200).then_some(()));
 }
 
 #[test]
@@ -212,22 +169,6 @@ fn e147_client_without_static_lists_members() {
     let node = world.cluster(1)[0];
     assert_advises(&text(&client(node, "members", &["--static"]).stderr), "KV-E147", "the client without --static");
     assert!(client(node, "members", &[]).status.success());
-}
-
-#[test]
-fn e147_client_needs_no_file() {
-    let server = Server::start(&["--nodes", "1", "--timeout", "10s"]);
-    for (command, advice, instead, reply) in [
-        ("load in.tsv", "a local file of SET commands", "SET a 1", "+OK"),
-        ("dump out.tsv", "--scan to list the keys", "SCAN 0", "\r\na"),
-        ("dump out.tsv", "GET to read them", "GET a", "\r\n1"),
-        ("latency file:ms.txt", "latency uniform:1,3", "KVSIM \"latency uniform:1,3\"", "messages take uniform:1,3"),
-    ] {
-        let refusal = server.ask(&format!("KVSIM \"{command}\""));
-        assert!(refusal.starts_with("-KV-E147") && refusal.contains(advice), "{refusal}");
-        let answer = server.ask(instead);
-        assert!(answer.contains(reply), "{answer}");
-    }
 }
 
 #[test]

@@ -175,7 +175,6 @@ impl AckHistory {
         // This comes first: it compares with the newest acknowledged write, which this one may replace.
         self.detect_loss(key, &write, &start, newer);
         self.acknowledged(key, write);
-        self.sweep(now);
     }
 
     fn detect_loss(&mut self, key: &Key, write: &AckedWrite, start: &WriteStart, newer: Option<Version>) {

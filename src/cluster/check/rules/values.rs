@@ -28,12 +28,6 @@ pub struct ValueChecker {
 }
 
 impl ValueChecker {
-    /// Returns the number of keys, reads and versions remembered.
-    #[cfg(test)]
-    pub fn size(&self) -> usize {
-        self.settled.len() + self.bounds.len() + self.failed.len() + self.duplicated.len()
-    }
-
     /// Forgets the acknowledged versions that `is_kept` rejects, also for the reads under way.
     pub fn forget_lost(&mut self, is_kept: impl Fn(&Key, Version) -> bool) {
         let lost = self.settled.extract_if(|key, version| !is_kept(key, *version));

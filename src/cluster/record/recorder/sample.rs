@@ -60,7 +60,7 @@ impl KeySampler {
                 op @ (ClientOp::Put { expires, .. } | ClientOp::Change { expires, .. }),
                 OpStatus::Ok | OpStatus::Indeterminate,
             ) if OperationKind::of(op) == OperationKind::Put => {
-                let ttl = expires.map(|expires| expires.since(world.clients_now_at(client.coordinator)));
+                let ttl = expires.map(|expires| expires.since(world.now_at(client.coordinator)));
                 self.insert(key, ttl.map(|ttl| world.now.plus(ttl)));
             }
             (ClientOp::Transaction(transaction), OpStatus::Ok) => {

@@ -156,15 +156,6 @@ impl Recorder {
     }
 }
 
-/// Returns the events that describe the present state.
-pub fn state_events(world: &World) -> Vec<RecordedEvent> {
-    let (mut state, mut tape) = (StateRecorder::default(), Tape::default());
-    state.record_shape(world, &mut tape);
-    state.record_details(world, &mut tape, true);
-    let events = tape.events(world.now).map(|timed| timed.event);
-    events.filter(|event| !matches!(event, RecordedEvent::Mark { .. })).collect()
-}
-
 /// Returns `event` unless it equals the one recorded `last`.
 fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedEvent> {
     (last.as_ref() != Some(&event)).then_some(event)

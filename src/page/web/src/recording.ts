@@ -6,7 +6,7 @@ export type PageData =
   | { mode: "saved"; recordings: Recording[]; layers: Record<string, Layers[keyof Layers] | undefined> }
   /** `kvsim ui`: updates arrive from `updates`, and commands can be sent. */
   | { mode: "live"; lessons: string[] }
-  /** `kvsim node` and `kvsim serve`: each update is the whole present state. Nothing can be sent. */
+  /** `kvsim node`: each update is the whole present state. Nothing can be sent. */
   | { mode: "watch" }
   /** The saved answer of `kvsim compare` or its like. src/page.rs writes it. */
   | ({ mode: "findings" } & FindingsPage);

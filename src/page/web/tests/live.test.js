@@ -167,21 +167,19 @@ async function freePort() {
   return port;
 }
 
-for (const line of ["node PORT --ephemeral", "serve --redis 127.0.0.1:0 --http 127.0.0.1:PORT"]) {
-  pageTest(`kvsim ${line.split(" ")[0]} shows its nodes, read-only`, async (page, t) => {
-    const { server, url } = await serve(t, ...line.replace("PORT", await freePort()).split(" "));
-    await page.goto(url);
-    await page.fill("#key", "apple");
-    await shows(page, ".caption", "apple belongs on");
-    await page.locator(".node.replica").first().click();
-    await shows(page, ".details", "virtual nodes");
-    await page.waitForResponse(/updates/);
-    assert.equal(await page.locator("#prompt, .timeline, .send, [role=alert]").count(), 0);
-    await assertAccessible(page);
-    server.kill();
-    await shows(page, "[role=alert]", "kvsim does not answer");
-  });
-}
+pageTest("kvsim node shows its nodes, read-only", async (page, t) => {
+  const { server, url } = await serve(t, "node", String(await freePort()), "--ephemeral");
+  await page.goto(url);
+  await page.fill("#key", "apple");
+  await shows(page, ".caption", "apple belongs on");
+  await page.locator(".node.replica").first().click();
+  await shows(page, ".details", "virtual nodes");
+  await page.waitForResponse(/updates/);
+  assert.equal(await page.locator("#prompt, .timeline, .send, [role=alert]").count(), 0);
+  await assertAccessible(page);
+  server.kill();
+  await shows(page, "[role=alert]", "kvsim does not answer");
+});
 
 pageTest("an empty session offers scenarios", async (page, t) => {
   await openUi(page, t);

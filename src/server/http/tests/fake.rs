@@ -13,7 +13,7 @@ use super::super::counters::HostileKind;
 use super::super::*;
 use crate::api::recording::Recording;
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
-use crate::server::service::{AdminChange, KeyListing, PeerService, StatusView};
+use crate::server::service::{AdminChange, KeyListing, StatusView};
 use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
@@ -156,9 +156,7 @@ impl Service for Fake {
             _ => Err(Error::UnknownNode { label, known: vec!["node1".to_owned()] }),
         }
     }
-}
 
-impl PeerService for Fake {
     fn identity(&self) -> Identity {
         Identity { cluster: 0xabc, node: Some(NodeId(7)) }
     }
@@ -186,17 +184,6 @@ impl Server {
     pub(super) fn start(options: HttpLimits) -> Server {
         let fake = Fake::new();
         let endpoint = HttpServer::for_node(fake.clone(), options);
-        Server::serve(fake, endpoint)
-    }
-
-    /// As of a whole cluster in one process.
-    pub(super) fn of_cluster() -> Server {
-        let fake = Fake::new();
-        let endpoint = HttpServer::new(fake.clone(), HttpLimits::default());
-        Server::serve(fake, endpoint)
-    }
-
-    fn serve(fake: Fake, endpoint: HttpServer) -> Server {
         let counters = Arc::clone(&endpoint.counters);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
