@@ -39,7 +39,7 @@ pub mod wrap;
 
 pub use availability::alternative;
 pub use error::{CommandError, UsageError};
-pub use execute::{Execution, execute, repeat};
+pub use execute::{execute, repeat};
 pub use files::FileAccess;
 pub use grammar::{Command, Query};
 pub use parse::{ParsedCommand, parse};

@@ -20,8 +20,6 @@ use crate::types::{Levels, MAX_VALUE_CAP, Time};
 pub trait Backend {
     /// A request for a key that has been started.
     type Pending;
-    /// An admin command that has been started; `()` if the backend has no [`Administration`].
-    type Job;
 
     /// Starts a get, a put, a delete, a change or a transaction. A backend that cannot run one of the last two atomically
     /// fails with E147.
@@ -60,7 +58,7 @@ pub trait Backend {
         }
     }
 
-    /// Lets time pass while a request or a job has no reply.
+    /// Lets time pass while a request has no reply.
     fn pass_time(&mut self) {}
 
     /// Waits until the acknowledged writes have reached their other replicas too, if the backend can tell.
@@ -87,7 +85,7 @@ pub trait Backend {
     }
 
     /// Returns the means to change the ring and the settings.
-    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Err(unsupported("administration"))
     }
 
@@ -122,12 +120,9 @@ pub struct Scanned<T> {
 }
 
 /// The commands and settings of an operator.
-pub trait Administration<Job> {
-    /// Starts a command.
-    fn start_job(&mut self, command: AdminCommand) -> Result<Job, Error>;
-
-    /// Returns the result of a command, once it has ended.
-    fn poll_job(&mut self, job: &mut Job) -> Option<Result<AdminResult, Error>>;
+pub trait Administration {
+    /// Runs a command to its end. During a long ring change it may call `progress` with the percent done.
+    fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error>;
 
     /// Returns what adding a node would move.
     fn addition_plan(&mut self, _label: &str, _weight: f64) -> Result<RingPlan, Error> {

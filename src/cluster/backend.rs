@@ -1,7 +1,6 @@
 //! The simulated cluster as a [`Backend`]. It offers everything.
 
 use super::Cluster;
-use super::admin::job::AdminJob;
 use crate::api::error::reword_for_plan;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ChangeUnderWay, CheckReport, ClientsOptions, Error,
@@ -12,10 +11,12 @@ use crate::api::{
 use crate::protocol::envelope::OperationId;
 use crate::types::{Levels, Time};
 
+/// The events between two reports of a ring change. They carry whole pages of keys, so they take long.
+const EVENTS_PER_REPORT: u64 = 2_000;
+
 /// Virtual time passes while a request has no reply, and only then.
 impl Backend for Cluster {
     type Pending = OperationId;
-    type Job = Box<AdminJob>;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<OperationId, Error> {
         action.check_limits(self.world.config.max_value)?;
@@ -58,7 +59,7 @@ impl Backend for Cluster {
         Ok(&mut self.transactions)
     }
 
-    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Ok(self)
     }
 
@@ -79,17 +80,27 @@ impl Backend for Cluster {
     }
 }
 
-impl Administration<Box<AdminJob>> for Cluster {
-    fn start_job(&mut self, command: AdminCommand) -> Result<Box<AdminJob>, Error> {
-        self.start_admin(command).map(Box::new)
-    }
+impl Administration for Cluster {
+    fn administer(&mut self, command: AdminCommand, progress: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
+        let mut job = self.start_admin(command)?;
+        let mut events = 0_u64;
+        let result = loop {
+            if let Some(result) = self.poll_admin(&mut job) {
+                break result?;
+            }
+            self.pass_time();
+            events += 1;
+            if events.is_multiple_of(EVENTS_PER_REPORT)
+                && let Some(change) = self.change_under_way()
+            {
+                progress(change.percent);
+            }
+        };
 
-    fn poll_job(&mut self, job: &mut Box<AdminJob>) -> Option<Result<AdminResult, Error>> {
-        let result = self.poll_admin(job)?;
-        if let Ok(AdminResult::Cleared(_)) = result {
+        if let AdminResult::Cleared(_) = result {
             self.history.recorder.restart();
         }
-        Some(result)
+        Ok(result)
     }
 
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {

@@ -315,12 +315,17 @@ pub(super) fn skipped_note(skipped: &[String]) -> Vec<String> {
     down_note(skipped, "keys that only it holds are missing", "keys that only they hold are missing")
 }
 
-fn put(backend: &mut impl Backend, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+pub(super) fn put(
+    backend: &mut impl Backend,
+    key: &[u8],
+    value: &[u8],
+    options: &RequestOptions,
+) -> Result<WriteReport, Error> {
     let request = KeyRequest::new(key, KeyAction::Put(value.into()), options)?;
     Ok(backend.call(request)?.into_written())
 }
 
-fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
     let request = KeyRequest::new(key, KeyAction::Get, options)?;
     Ok(backend.call(request)?.into_read())
 }

@@ -1,5 +1,6 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
+use super::bulk::{get, put};
 use super::grammar::FaultCommand;
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
@@ -7,14 +8,12 @@ use super::{Command, CommandError, Response, UsageError, bulk, latency, transact
 use crate::api::error::node_remedy;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    OpReport, RequestOptions, Scanned,
+    RequestOptions, Scanned, WriteReport,
 };
 use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
-/// The same for a ring change, whose events carry whole pages of keys.
-const CHANGE_EVENTS_PER_REPORT: u64 = 2_000;
 
 /// Executes `command`, and waits for its response.
 ///
@@ -53,25 +52,18 @@ fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'
             backend.simulator()?;
             Err(CommandError::CannotUndo { why: "no commands were recorded".into(), remedy: "try it at the prompt" })
         }
-        command => {
-            let mut execution = Execution::new(command);
-            let mut events = 0_u64;
-            loop {
-                if let Some(answer) = execution.poll(backend) {
-                    return answer;
-                }
-                backend.pass_time();
-                events += 1;
-                if events.is_multiple_of(CHANGE_EVENTS_PER_REPORT)
-                    && execution.job.is_some()
-                    && backend.simulator().is_ok()
-                    && let Some(change) = running_change(backend)
-                {
-                    // A broken output is reported when the response is written.
-                    let _ = progress(Milestone::Percent(change.percent));
-                }
-            }
+        Command::AddNode { id, weight, via } => {
+            check_weight(backend, weight)?;
+            administer(backend, "addnode", AdminCommand::AddNode { label: id, weight, via }, progress)
         }
+        Command::RemoveNode { ids, force } => {
+            administer(backend, "removenode", AdminCommand::RemoveNodes { labels: ids, force }, progress)
+        }
+        Command::Restart { id } => administer(backend, "restart", AdminCommand::Restart { label: id }, progress),
+        Command::Repair => administer(backend, "repair", AdminCommand::Repair, progress),
+        Command::ClearData { confirmed: true } => administer(backend, "clear", AdminCommand::ClearData, progress),
+        Command::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
+        command => respond(backend, command),
     }
 }
 
@@ -83,110 +75,17 @@ pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn
     }
 }
 
-/// A command in progress, for callers that cannot block in [`execute`].
-pub struct Execution<B: Backend> {
-    /// `None` once the response has been returned.
-    command: Option<Command>,
-    is_checked: bool,
-    /// The admin command that has no result yet.
-    job: Option<B::Job>,
-    /// The request that has no reply yet, and its start time.
-    pending: Option<(B::Pending, Time)>,
-    finished: Vec<FinishedRequest<B::Pending>>,
-}
-
-/// A request with its start time, and its result. The request is `None` if it was refused before it started.
-type FinishedRequest<P> = (Option<(P, Time)>, Result<OpReport, Error>);
-
-impl<B: Backend> Execution<B> {
-    /// Prepares a command; the first poll starts it.
-    /// Only [`execute`] runs commands that use files or move virtual time.
-    pub fn new(command: Command) -> Execution<B> {
-        Execution { command: Some(command), is_checked: false, job: None, pending: None, finished: Vec::new() }
-    }
-
-    /// Starts the next request once the previous one has its reply. Returns the response after the last.
-    pub fn poll(&mut self, backend: &mut B) -> Option<Result<Response, CommandError>> {
-        let command = self.command.as_ref()?;
-        if !self.is_checked {
-            self.is_checked = true;
-            if let Err(refused) = check(command, backend) {
-                self.command = None;
-                return Some(Err(refused));
-            }
-        }
-
-        if let Some((name, admin)) = admin_command(command) {
-            let result = self.poll_job(backend, admin).transpose()?;
-            self.command = None;
-            return Some(result.map(admin_response).map_err(|error| interrupted(backend, name, error)));
-        }
-
-        loop {
-            if let Some((pending, _)) = &mut self.pending {
-                let reply = backend.poll(pending)?;
-                self.finished.push((self.pending.take(), reply));
-            }
-            let Some(request) = key_request(command, self.finished.len()) else { break };
-            match request.and_then(|request| backend.start(request)) {
-                Ok(pending) => self.pending = Some((pending, backend.time().unwrap_or_default())),
-                Err(error) => self.finished.push((None, Err(error))),
-            }
-        }
-        let command = self.command.take()?;
-        Some(respond(backend, command, std::mem::take(&mut self.finished).into_iter()))
-    }
-
-    /// Starts `command` unless it runs already, and returns its result once it has ended.
-    fn poll_job(&mut self, backend: &mut B, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
-        let administration = backend.administration()?;
-        let job = match &mut self.job {
-            Some(job) => job,
-            none => none.insert(administration.start_job(command)?),
-        };
-        administration.poll_job(job).transpose()
-    }
-}
-
-/// Returns the `nth` request of a command, counted from 0, or `None` after its last.
-fn key_request(command: &Command, nth: usize) -> Option<Result<KeyRequest, Error>> {
-    let put = |value: &[u8]| KeyAction::Put(value.into());
-    let (key, action, options) = match command {
-        Command::GetMany { keys, options } => (keys.get(nth)?, KeyAction::Get, options),
-        Command::PutMany { pairs, options } => {
-            let (key, value) = pairs.get(nth)?;
-            (key, put(value), options)
-        }
-        _ if nth > 0 => return None,
-        Command::Get { key, options, .. }
-        | Command::Exists { key, options }
-        | Command::ExplainGet { key, options, .. } => (key, KeyAction::Get, options),
-        Command::Put { key, value, options } | Command::ExplainPut { key, value, options, .. } => {
-            (key, put(value), options)
-        }
-        Command::Delete { key, options } => (key, KeyAction::Delete, options),
-        Command::Change { key, change, options } | Command::ExplainChange { key, change, options, .. } => {
-            (key, KeyAction::Change(change.clone()), options)
-        }
-        _ => return None,
-    };
-    Some(KeyRequest::new(key, action, options))
-}
-
-/// Returns the name and the request of a command that changes the ring, or all of the data.
-fn admin_command(command: &Command) -> Option<(&'static str, AdminCommand)> {
-    Some(match command {
-        Command::AddNode { id, weight, via } => {
-            ("addnode", AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
-        }
-        Command::RemoveNode { ids, force } => {
-            ("removenode", AdminCommand::RemoveNodes { labels: ids.clone(), force: *force })
-        }
-        Command::Restart { id } => ("restart", AdminCommand::Restart { label: id.clone() }),
-        Command::Repair => ("repair", AdminCommand::Repair),
-        Command::ClearData { confirmed: true } => ("clear", AdminCommand::ClearData),
-        _ => return None,
-    })
+/// Runs the command `name`, which changes the ring or all of the data.
+fn administer(
+    backend: &mut impl Backend,
+    name: &'static str,
+    command: AdminCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    // A broken output is reported when the response is written.
+    let result =
+        backend.administration()?.administer(command, &mut |percent| _ = progress(Milestone::Percent(percent)));
+    result.map(admin_response).map_err(|error| interrupted(backend, name, error))
 }
 
 fn admin_response(result: AdminResult) -> Response {
@@ -200,44 +99,28 @@ fn admin_response(result: AdminResult) -> Response {
     }
 }
 
-/// Builds the response to a command whose requests have all finished.
-fn respond<B: Backend>(
-    backend: &mut B,
-    command: Command,
-    mut finished: impl Iterator<Item = FinishedRequest<B::Pending>>,
-) -> Result<Response, CommandError> {
-    let mut next = || finished.next().unwrap_or((None, Err(Error::NoNodes)));
+/// Executes a command that reports no progress.
+fn respond(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
     Ok(match command {
-        Command::Get { quiet, .. } => Response::Get { read: next().1?.into_read(), quiet },
-        Command::Exists { .. } => Response::Exists(next().1?.into_read()),
-        Command::Put { value, options, .. } => Response::Put(put_response(backend, next().1?, value, &options)),
-        Command::Delete { .. } => Response::Deleted(next().1?.into_written()),
-        Command::Change { change, options, .. } => {
-            let report = next().1.map_err(|error| with_own_hint(&change, error))?.into_written();
-            match report.value.as_deref().map(<[u8]>::to_vec) {
-                Some(value) => Response::Put(put_response(backend, OpReport::Written(report), value, &options)),
-                None => Response::Deleted(report),
-            }
+        Command::Get { key, quiet, options } => Response::Get { read: get(backend, &key, &options)?, quiet },
+        Command::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
+        Command::Put { key, value, options } => {
+            let report = put(backend, &key, &value, &options)?;
+            Response::Put(put_response(backend, report, value, &options))
         }
-        Command::GetMany { keys, .. } => {
-            let results = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(OpReport::into_read) });
-            Response::GetMany(results.collect())
+        Command::Delete { key, options } => {
+            Response::Deleted(backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written())
         }
-        Command::PutMany { pairs, options } => {
-            let mut put = |value| next().1.map(|reply| put_response(backend, reply, value, &options));
-            Response::PutMany(pairs.into_iter().map(|(key, value)| KeyResult { key, result: put(value) }).collect())
+        Command::Change { key, change, options } => change_key(backend, &key, &change, &options)?,
+        Command::GetMany { keys, options } => get_many(backend, keys, &options)?,
+        Command::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
+        Command::ExplainGet { key, options, verbose } => explain(backend, key, KeyAction::Get, &options, verbose)?,
+        Command::ExplainPut { key, value, options, verbose } => {
+            explain(backend, key, KeyAction::Put(value.into()), &options, verbose)?
         }
-        Command::ExplainPut { key, value, verbose, .. } => {
-            explained(backend, "put", key, Some(value), verbose, next())?
+        Command::ExplainChange { key, change, options, verbose } => {
+            explain(backend, key, KeyAction::Change(change), &options, verbose)?
         }
-        Command::ExplainChange { key, change, verbose, .. } => {
-            let (operation, put) = match change {
-                KeyChange::Increment(_) => ("incr", None),
-                KeyChange::Write { value, .. } => ("put", value.map(|value| value.to_vec())),
-            };
-            explained(backend, operation, key, put, verbose, next())?
-        }
-        Command::ExplainGet { key, verbose, .. } => explained(backend, "get", key, None, verbose, next())?,
         Command::Keys { node: None } => {
             let Scanned { found, skipped } = backend.scan()?;
             Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) }
@@ -246,7 +129,10 @@ fn respond<B: Backend>(
             let Scanned { found, skipped } = backend.key_count()?;
             Response::Count { keys: found, notes: bulk::skipped_note(&skipped) }
         }
-        Command::PlanAddNode { id, weight } => Response::Planned(backend.administration()?.addition_plan(&id, weight)?),
+        Command::PlanAddNode { id, weight } => {
+            check_weight(backend, weight)?;
+            Response::Planned(backend.administration()?.addition_plan(&id, weight)?)
+        }
         Command::PlanRemoveNode { ids } => Response::Planned(backend.administration()?.removal_plan(&ids)?),
         Command::Consistency { read, write } => set_consistency(backend, read, write)?,
         Command::Kill { id, power_loss: false } => {
@@ -312,7 +198,6 @@ fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, Co
         Command::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        Command::Check { lists, judges_history: false } => check_invariants(backend, lists, &mut |_| Ok(()))?,
         // The shell runs the following commands, which need a session or clusters of their own.
         Command::Demo { .. } => Response::Demonstrated(Vec::new()),
         Command::Benchmark { ops } => Response::Benchmarked { ops },
@@ -320,12 +205,7 @@ fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, Co
         Command::Query(query) => return Err(needs_session(query.spec.name)),
         Command::Source { .. } => return Err(needs_session("source")),
         Command::Lesson { .. } => return Err(needs_session("lesson")),
-        // The rest blocks, so only `execute` can run it.
-        _ => {
-            return Err(
-                Error::Unsupported { what: "this command", on: "a server", instead: "type it at the prompt" }.into()
-            );
-        }
+        _ => return Err(needs_session("this command")),
     })
 }
 
@@ -402,16 +282,71 @@ fn running_change(backend: &mut impl Backend) -> Option<ChangeUnderWay> {
     backend.inspection().ok()?.running_change()
 }
 
-fn explained<B: Backend>(
-    backend: &mut B,
-    operation: &'static str,
-    key: Vec<u8>,
-    put: Option<Vec<u8>>,
-    verbose: bool,
-    (request, reply): FinishedRequest<B::Pending>,
+/// Executes a conditional write or an increment.
+fn change_key(
+    backend: &mut impl Backend,
+    key: &[u8],
+    change: &KeyChange,
+    options: &RequestOptions,
 ) -> Result<Response, Error> {
-    // A request that was refused at once has no course to explain.
-    let Some((pending, started)) = request else { return Err(reply.err().unwrap_or(Error::NoNodes)) };
+    let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
+    let report = backend.call(request).map_err(|error| with_own_hint(change, error))?.into_written();
+    Ok(match report.value.as_deref().map(<[u8]>::to_vec) {
+        Some(value) => Response::Put(put_response(backend, report, value, options)),
+        None => Response::Deleted(report),
+    })
+}
+
+/// Reads keys one after the other. An invalid key is refused before any is sent.
+fn get_many(backend: &mut impl Backend, keys: Vec<Vec<u8>>, options: &RequestOptions) -> Result<Response, Error> {
+    for key in &keys {
+        Key::new(key)?;
+    }
+    let results = keys.into_iter().map(|key| KeyResult { result: get(backend, &key, options), key });
+    Ok(Response::GetMany(results.collect()))
+}
+
+/// Writes pairs one after the other. A pair outside the limits is refused before any is sent.
+fn put_many(
+    backend: &mut impl Backend,
+    pairs: Vec<(Vec<u8>, Vec<u8>)>,
+    options: &RequestOptions,
+) -> Result<Response, Error> {
+    let max = backend.max_value();
+    for (key, value) in &pairs {
+        Key::new(key)?;
+        if value.len() > max {
+            return Err(LimitError::Value { len: value.len(), max }.into());
+        }
+    }
+
+    let mut results = Vec::new();
+    for (key, value) in pairs {
+        let result = put(backend, &key, &value, options).map(|report| put_response(backend, report, value, options));
+        results.push(KeyResult { key, result });
+    }
+    Ok(Response::PutMany(results))
+}
+
+/// Executes a request, and returns its course. One that is refused at once has none, and gives only its error.
+fn explain(
+    backend: &mut impl Backend,
+    key: Vec<u8>,
+    action: KeyAction,
+    options: &RequestOptions,
+    verbose: bool,
+) -> Result<Response, Error> {
+    // This comes first. Otherwise a put would take effect, and only its explanation would be refused.
+    let started = backend.simulator()?.virtual_time();
+    let (operation, put) = match &action {
+        KeyAction::Put(value) => ("put", Some(value.to_vec())),
+        KeyAction::Change(KeyChange::Write { value, .. }) => ("put", value.as_deref().map(<[u8]>::to_vec)),
+        KeyAction::Change(KeyChange::Increment(_)) => ("incr", None),
+        _ => ("get", None),
+    };
+
+    let mut pending = backend.start(KeyRequest::new(&key, action, options)?)?;
+    let reply = backend.wait_for(&mut pending);
     let explanation = backend.simulator()?.explain_request(&pending, &key, started, reply)?;
     Ok(Response::Explained { operation, key, put, explanation: Box::new(explanation), verbose })
 }
@@ -475,34 +410,16 @@ fn with_own_hint(change: &KeyChange, error: Error) -> Error {
     Error::Relayed(error.diagnostic().hint(hint))
 }
 
-fn put_response(backend: &mut impl Backend, reply: OpReport, value: Vec<u8>, options: &RequestOptions) -> PutResponse {
-    PutResponse { value, report: reply.into_written(), ttl: options.ttl.zip(backend.time()) }
+fn put_response(
+    backend: &mut impl Backend,
+    report: WriteReport,
+    value: Vec<u8>,
+    options: &RequestOptions,
+) -> PutResponse {
+    PutResponse { value, report, ttl: options.ttl.zip(backend.time()) }
 }
 
-/// Refuses a command that is unconfirmed, outside the limits, or could only be half done.
-fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandError> {
-    match command {
-        Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
-        &Command::AddNode { weight, .. } | &Command::PlanAddNode { weight, .. } => {
-            UsageError::check_weight(weight, backend.administration()?.base_vnodes())?;
-        }
-        // Otherwise the put would take effect, and only its explanation would be refused.
-        Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::ExplainChange { .. } => {
-            backend.simulator()?;
-        }
-        // These two are checked whole, before any key is sent.
-        Command::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_limits(key, 0, 0))?,
-        Command::PutMany { pairs, .. } => {
-            let max = backend.max_value();
-            pairs.iter().try_for_each(|(key, value)| check_limits(key, value.len(), max))?;
-        }
-        _ => {}
-    }
-    Ok(())
-}
-
-/// Checks a key, and that a value of `len` bytes has at most `max`.
-fn check_limits(key: &[u8], len: usize, max: usize) -> Result<(), Error> {
-    Key::new(key)?;
-    if len > max { Err(LimitError::Value { len, max }.into()) } else { Ok(()) }
+/// Refuses a weight that gives a node no token, or too many.
+fn check_weight(backend: &mut impl Backend, weight: f64) -> Result<(), CommandError> {
+    Ok(UsageError::check_weight(weight, backend.administration()?.base_vnodes())?)
 }

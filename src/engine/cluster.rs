@@ -597,7 +597,6 @@ impl EngineCluster {
 /// It blocks in `start`.
 impl Backend for EngineCluster {
     type Pending = Option<OpReport>;
-    type Job = Option<AdminResult>;
 
     fn start(&mut self, KeyRequest { mut key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
         let endpoints = self.access.endpoints();
@@ -643,7 +642,7 @@ impl Backend for EngineCluster {
         self.retry.is_interrupted()
     }
 
-    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Ok(self)
     }
 
@@ -653,18 +652,14 @@ impl Backend for EngineCluster {
 }
 
 /// The reports of ring changes and restarts describe kvsim's own nodes. So these commands have methods of their own.
-impl Administration<Option<AdminResult>> for EngineCluster {
-    fn start_job(&mut self, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
+impl Administration for EngineCluster {
+    fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
         let AdminCommand::ClearData = command else { return Err(crate::api::backend::unsupported("this command")) };
         self.check_local()?;
         let deleted = self.delete_all("");
         // Also after an error: the history lacks the deletes that were done.
         self.history.recorder().restart();
-        Ok(Some(AdminResult::Cleared(deleted?)))
-    }
-
-    fn poll_job(&mut self, job: &mut Option<AdminResult>) -> Option<Result<AdminResult, Error>> {
-        job.take().map(Ok)
+        Ok(AdminResult::Cleared(deleted?))
     }
 
     fn base_vnodes(&mut self) -> u16 {

@@ -19,7 +19,6 @@ use crate::types::{Epoch, Key, Level, Levels};
 
 impl Backend for LiveClient {
     type Pending = Option<OpReport>;
-    type Job = Option<AdminResult>;
 
     fn start(&mut self, KeyRequest { key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
         Ok(Some(match action {
@@ -59,7 +58,7 @@ impl Backend for LiveClient {
         Ok(&mut self.transactions)
     }
 
-    fn administration(&mut self) -> Result<&mut dyn Administration<Self::Job>, Error> {
+    fn administration(&mut self) -> Result<&mut dyn Administration, Error> {
         Ok(self)
     }
 
@@ -72,24 +71,20 @@ impl Backend for LiveClient {
     }
 }
 
-impl Administration<Option<AdminResult>> for LiveClient {
-    fn start_job(&mut self, command: AdminCommand) -> Result<Option<AdminResult>, Error> {
-        Ok(Some(match command {
+impl Administration for LiveClient {
+    fn administer(&mut self, command: AdminCommand, _: &mut dyn FnMut(u8)) -> Result<AdminResult, Error> {
+        match command {
             AdminCommand::RemoveNodes { labels, force } => {
                 self.check_is_cluster("removenode")?;
-                self.remove(labels, force)?
+                self.remove(labels, force)
             }
             AdminCommand::Repair => {
                 self.check_is_cluster("repair")?;
-                self.repair()?
+                self.repair()
             }
-            AdminCommand::ClearData => self.clear()?,
-            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => return Err(unsupported("starting a node")),
-        }))
-    }
-
-    fn poll_job(&mut self, job: &mut Option<AdminResult>) -> Option<Result<AdminResult, Error>> {
-        job.take().map(Ok)
+            AdminCommand::ClearData => self.clear(),
+            AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => Err(unsupported("starting a node")),
+        }
     }
 
     fn base_vnodes(&mut self) -> u16 {

@@ -10,7 +10,6 @@ pub(super) struct MapBackend(BTreeMap<Vec<u8>, std::sync::Arc<[u8]>>);
 
 impl Backend for MapBackend {
     type Pending = Option<OpReport>;
-    type Job = ();
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         let key = request.key.bytes().to_vec();
