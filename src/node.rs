@@ -72,19 +72,14 @@ use wall_clock::ClockWatch;
 pub struct Now {
     /// The monotonic clock, for timers and deadlines.
     pub monotonic: Time,
-    /// The machine's wall clock, which may jump. It decides when replicas may drop expired values.
+    /// The machine's wall clock, which may jump. It is the clock for new versions and for expiry.
     pub wall: Time,
-    /// The clock for new versions and for expiry. It equals `wall`, unless all clients enter through one process: then
-    /// all nodes share that process's clock.
-    pub shared: Time,
-    /// A lower bound for new versions.
-    pub newest: Version,
 }
 
 impl Now {
-    /// Returns the time of a node that has its own machine.
+    /// Returns the readings of both clocks.
     pub fn new(monotonic: Time, wall: Time) -> Now {
-        Now { monotonic, wall, shared: wall, newest: Version::ZERO }
+        Now { monotonic, wall }
     }
 }
 
@@ -243,9 +238,9 @@ impl Node {
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
         // New versions must be above the last clear and above the log's versions, or those would hide new writes.
-        clock.observe(now.shared, adopted.record().cleared_before);
-        clock.observe(now.shared, recovered.newest.unwrap_or(Version::ZERO));
-        clock.observe(now.shared, Version { time: recovered.clock, ..Version::ZERO });
+        clock.observe(now.wall, adopted.record().cleared_before);
+        clock.observe(now.wall, recovered.newest.unwrap_or(Version::ZERO));
+        clock.observe(now.wall, Version { time: recovered.clock, ..Version::ZERO });
         if !config.is_first {
             clock.restart(run.0 as u16);
         }
@@ -286,7 +281,7 @@ impl Node {
         };
         node.update_claim();
         node.schedule_sweep(now);
-        if recovered.newest.is_some_and(|newest| is_from_future(newest, now.shared)) {
+        if recovered.newest.is_some_and(|newest| is_from_future(newest, now.wall)) {
             node.watch_recovered_values(now);
         }
         Ok((node, recovered))
@@ -358,18 +353,19 @@ impl Node {
         self.late_answers
     }
 
-    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
-    pub fn version(&mut self, now: &Now) -> Version {
+    /// Issues the version of a clear: above `newest`, and above all that the node has issued or heard of, also those from
+    /// the future.
+    pub fn version(&mut self, now: &Now, newest: Version) -> Version {
         self.watch_clock(now);
 
         // After a step back, this is where the clock notices that its last version is from the future.
-        self.clock.observe(now.shared, Version::ZERO);
-        let mut above = now.newest;
+        self.clock.observe(now.wall, Version::ZERO);
+        let mut above = newest;
         if let Some(time) = self.clock.future() {
             // The margin is for other coordinators, which may just have gone above the latest version from the future.
             above = above.max(Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
         }
-        self.clock.next_above(now.shared, above)
+        self.clock.next_above(now.wall, above)
     }
 
     /// Exchanges the node's pending outputs for `outputs`, which should be empty.
@@ -431,10 +427,10 @@ impl Node {
         // The clock sees every version that arrives, so that a later write is newer than what was read before it.
         self.watch_clock(now);
         if let Some(time) = future {
-            self.clock.observe_time(now.shared, time);
+            self.clock.observe_time(now.wall, time);
         }
         if let Some(version) = body.version() {
-            self.clock.observe(now.shared, version);
+            self.clock.observe(now.wall, version);
         }
 
         // Each run numbers its tasks from 0, so an answer to an earlier run could count for an unrelated task.

@@ -73,7 +73,7 @@ impl Node {
     /// Makes the replica adopt a committed topology. The log has it before any reply of that epoch leaves.
     pub fn adopt(&mut self, now: &Now, topology: &Arc<Topology>) {
         // A new version at or below the last clear would count as deleted.
-        self.clock.observe(now.shared, topology.record().cleared_before);
+        self.clock.observe(now.wall, topology.record().cleared_before);
         if topology.epoch() > self.replica.topology_epoch() {
             // A replica whose log has failed refuses. Operations are planned with the new topology anyway.
             if self.replica.stage(now.wall, &Request::Fence { topology: Arc::clone(topology) }).is_ok() {

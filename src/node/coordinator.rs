@@ -313,10 +313,10 @@ impl Node {
         if let Ok(lookup) = store.version(store.epoch(), task.key())
             && let Some(own) = lookup.found
         {
-            self.clock.observe(now.shared, own);
+            self.clock.observe(now.wall, own);
         }
 
-        let version = self.clock.next_above(now.shared, above.max(now.newest));
+        let version = self.clock.next_above(now.wall, above);
         let entry = Entry::new(value, version, expires);
         self.note_entry(task, entry.clone());
         entry
@@ -344,7 +344,7 @@ impl Node {
     ///
     /// `is_retry` says that its timer has fired for lack of an answer. The budget then decides which requests leave.
     fn drive(&mut self, now: &Now, mut task: Box<Task>, mut operation: Box<Operation>, mut is_retry: bool) {
-        operation.set_clocks(now.monotonic, now.shared);
+        operation.set_clocks(now.monotonic, now.wall);
         loop {
             let run = self.run;
             let sent = now.monotonic;
@@ -377,7 +377,7 @@ impl Node {
                 }
                 Step::Outvoted(goal) => {
                     *operation = self.continue_as_update(&mut task, goal);
-                    operation.set_clocks(now.monotonic, now.shared);
+                    operation.set_clocks(now.monotonic, now.wall);
                 }
                 Step::NewBallot { above } => self.prepare(now, &mut task, &mut operation, above),
                 Step::Propose(entry) => self.note_entry(&mut task, entry),
@@ -442,7 +442,7 @@ impl Node {
             task.confirmed.push(from);
         }
         if task.written.is_some() && !task.is_update {
-            operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
+            operation.set_horizon(if self.shares_clock { now.wall } else { self.clock.horizon(now.wall) });
         }
         operation.on_reply(from, answer);
         self.drive(now, task, operation, false);
@@ -478,7 +478,7 @@ impl Node {
         }
 
         if let (ClientOp::Delete, Outcome::Found { entry, .. }) = (&task.request.op, &outcome) {
-            let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.shared).is_some());
+            let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.wall).is_some());
             let tombstone = ClientRequest { op: ClientOp::Put { value: None, expires: None }, ..task.request.clone() };
             // The new task answers the client. It keeps the request's level and deadline.
             let owner = if existed { TaskOwner::ClientOfExisting } else { TaskOwner::Client };

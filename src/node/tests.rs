@@ -589,8 +589,8 @@ fn answer_lists_hinted_replicas() {
 fn version_exceeds_runtime_bound() {
     let mut net = Net::of(1, 1);
     let newest = Version { time: net.now().wall.plus(Time::SECOND), ..Version::ZERO };
-    let now = Now { newest, ..net.now() };
-    assert!(net.node(1).version(&now) > newest);
+    let now = net.now();
+    assert!(net.node(1).version(&now, newest) > newest);
 }
 
 #[test]
@@ -601,7 +601,7 @@ fn restart_resumes_after_noted_time() {
     net.collect();
     net.kill(1);
     net.start(1, Arc::new(Topology::empty(3, 16)), None);
-    assert!(net.node(1).version(&now).time >= noted);
+    assert!(net.node(1).version(&now, Version::ZERO).time >= noted);
 }
 
 /// Recording the boot is the last step of a start.

@@ -138,8 +138,8 @@ impl Node {
         let is_late = now.monotonic >= running.deadline;
         loop {
             // An intent at or below the last clear would count as deleted.
-            let above = self.replica.topology().record().cleared_before.max(now.newest);
-            let clocks = Clocks { now: now.shared, version: self.clock.next_above(now.shared, above) };
+            let above = self.replica.topology().record().cleared_before;
+            let clocks = Clocks { now: now.wall, version: self.clock.next_above(now.wall, above) };
             match running.procedure.resume(clocks, std::mem::take(&mut results)) {
                 Demand::Run(_, steps) if is_late => {
                     let outcome = Ok(Outcome::Contended { may_have_written: false });

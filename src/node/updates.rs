@@ -62,7 +62,7 @@ impl Node {
         let own = store.version(store.epoch(), task.key()).ok().and_then(|lookup| lookup.found);
         let known = own.unwrap_or(Version::ZERO).max(store.key_ballot(task.key()));
         let cleared = self.replica.topology().record().cleared_before;
-        let ballot = self.clock.next_above(now.shared, above.max(known).max(cleared).max(now.newest));
+        let ballot = self.clock.next_above(now.wall, above.max(known).max(cleared));
 
         task.next_attempt();
         operation.prepare(self.majority_plan(task), ballot);

@@ -32,7 +32,7 @@ pub(super) struct ClockWatch {
 
 impl ClockWatch {
     pub(super) fn new(now: &Now) -> ClockWatch {
-        ClockWatch { last: *now, steady_since: now.shared, deadlines: BTreeMap::new(), timers: BTreeSet::new() }
+        ClockWatch { last: *now, steady_since: now.wall, deadlines: BTreeMap::new(), timers: BTreeSet::new() }
     }
 
     /// Returns the monotonic time at which the next value expires.
@@ -54,7 +54,7 @@ impl ClockWatch {
 
     /// Starts the TTL of a value over, if its version is from the future.
     fn restart_ttl(&mut self, now: &Now, key: &Key, version: Version, expires: Time) {
-        if is_from_future(version, now.shared) && !is_above_future(version) {
+        if is_from_future(version, now.wall) && !is_above_future(version) {
             // The version may have been ahead of the clock that the TTL was added to.
             let ttl = expires.plus(MAX_AHEAD).since(version.time);
             self.set_deadline(key, version, now.monotonic.plus(ttl));
@@ -68,19 +68,19 @@ impl Node {
         let ClockWatch { last, steady_since, .. } = self.clock_watch;
         self.clock_watch.last = *now;
 
-        let expected = last.shared.plus(now.monotonic.since(last.monotonic));
-        if expected.0.abs_diff(now.shared.0) <= MAX_AHEAD.0 {
+        let expected = last.wall.plus(now.monotonic.since(last.monotonic));
+        if expected.0.abs_diff(now.wall.0) <= MAX_AHEAD.0 {
             return;
         }
 
-        self.clock_watch.steady_since = now.shared;
+        self.clock_watch.steady_since = now.wall;
         // A step forward needs no deadlines: the wall clock still ends each value, only sooner.
-        if now.shared >= expected {
+        if now.wall >= expected {
             return;
         }
 
         // Other coordinators may have issued versions up to that time.
-        self.clock.observe_time(now.shared, expected);
+        self.clock.observe_time(now.wall, expected);
         for (key, version, expires) in self.replica.store().expiring() {
             let is_age_known =
                 self.shares_clock && (steady_since..=expected).contains(&version.time) && !is_above_future(version);

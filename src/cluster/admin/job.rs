@@ -12,7 +12,6 @@ use crate::cluster::Cluster;
 use crate::cluster::change::{ChangeEnd, move_report, track};
 use crate::cluster::lifecycle::create_founders;
 use crate::cluster::world::observation::{ChangeKind, Observation, Sink};
-use crate::node::Now;
 use crate::protocol::ring_change::{Change, ChangeOutcome, TransferStats};
 use crate::ring::Member;
 use crate::types::{NodeId, Time};
@@ -230,7 +229,7 @@ fn poll_submit(
 
             // The version of the clearing must be above every version issued so far.
             let newest = cluster.world.newest;
-            let before = cluster.with_node(leader, |node, now| node.version(&Now { newest, ..*now }));
+            let before = cluster.with_node(leader, |node, now| node.version(now, newest));
             let before = before.ok_or_else(|| cluster.changes.no_leader(&cluster.world))?;
             (leader, ChangeKind::Clear(before), Change::Clear(before))
         }

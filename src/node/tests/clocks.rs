@@ -76,8 +76,8 @@ fn put_follows_earlier_read() {
     let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
     let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
     let now = net.now();
-    let ahead = Version { time: now.shared.plus(Time(300_000)), ..Version::ZERO };
-    net.node(strangers[0]).clock.observe(now.shared, ahead);
+    let ahead = Version { time: now.wall.plus(Time(300_000)), ..Version::ZERO };
+    net.node(strangers[0]).clock.observe(now.wall, ahead);
     assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
     assert_eq!(net.get(strangers[1], "apple", Level::Quorum).as_deref(), Some("before"));
     assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
@@ -89,11 +89,11 @@ fn put_follows_earlier_read() {
 fn clear_after_small_step_is_above_earlier_versions() {
     let mut net = Net::of(1, 1);
     let now = net.now();
-    let ahead = Version { time: now.shared.plus(Time(300_000)), ..Version::ZERO };
-    net.node(1).clock.observe(now.shared, ahead);
+    let ahead = Version { time: now.wall.plus(Time(300_000)), ..Version::ZERO };
+    net.node(1).clock.observe(now.wall, ahead);
     net.beginning = net.beginning.since(Time(400_000));
     let now = net.now();
-    assert!(net.node(1).version(&now) > ahead);
+    assert!(net.node(1).version(&now, Version::ZERO) > ahead);
 }
 
 #[test]
@@ -185,6 +185,6 @@ fn clear_covers_remote_future_versions() {
     net.advance(Time(5_000_000));
     let now = net.now();
     for node in net.nodes.values_mut() {
-        assert!(node.version(&now).time > written, "{:?}", node.id());
+        assert!(node.version(&now, Version::ZERO).time > written, "{:?}", node.id());
     }
 }

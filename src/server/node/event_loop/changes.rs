@@ -17,7 +17,7 @@ use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
 use crate::server::node::rpc::{JoinResponse, RpcRequest};
 use crate::server::service::AdminChange;
-use crate::types::{NodeId, Time, check_label};
+use crate::types::{NodeId, Time, Version, check_label};
 
 pub enum RpcReply {
     Done(Json),
@@ -134,7 +134,7 @@ impl NodeLoop {
                 self.node.removal(&now, &leavers, *force).map_err(|why| self.rejected(why))?
             }
             AdminChange::Repair => Change::Repair,
-            AdminChange::Clear => Change::Clear(self.node.version(&now)),
+            AdminChange::Clear => Change::Clear(self.node.version(&now, Version::ZERO)),
         };
         let change = self.node.change_ring(&now, change).map_err(|why| self.rejected(why))?;
         Ok((change, ChangePurpose::Admin(command.clone())))

@@ -49,7 +49,7 @@ impl NodeLoop {
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let now = self.now();
-        let op = action.into_op(options.ttl.map(|ttl| now.shared.plus(ttl)));
+        let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl)));
         let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
 
         let operation = OperationId(self.operations.next);
