@@ -3,11 +3,9 @@
 //! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
 //! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
 //!
-//! Tests: at the end of this file and of `database.rs`; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and
-//! `update`.
+//! Tests: at the end of this file; the `tests.rs` in `key`, `escape`, `rng`, `transaction` and `update`.
 
 pub(crate) mod clock;
-mod database;
 mod diagnostic;
 pub mod escape;
 mod intent;
@@ -28,7 +26,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
 pub(crate) use diagnostic::error_with_diagnostic;
 pub use diagnostic::{Diagnostic, ErrorCode};
 pub use intent::{Intent, TransactionId};

@@ -237,7 +237,7 @@ impl ValueTotals {
             let store = replica.store();
             let stats = store.stats();
             let is_steady = store.epoch() == epoch && store.failure().is_none();
-            if !is_steady || stats.databases.iter().any(|(_, count)| count.expiring > 0) {
+            if !is_steady || stats.expiring > 0 {
                 return None;
             }
             values += stats.keys;

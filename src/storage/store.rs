@@ -32,7 +32,7 @@ use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
 use crate::types::sync::{Arc, Mutex, MutexGuard};
-use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
+use crate::types::{Entry, Epoch, Key, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::{ControlRecords, LatestRecords};
 use merge::MergeState;
 use read_ahead::ReadAhead;
@@ -113,8 +113,8 @@ pub struct StoreStats {
     pub misses: u64,
     /// The keys with a value. An expired value counts until its floor is raised.
     pub keys: u64,
-    /// The same keys, by database.
-    pub databases: KeyCounts,
+    /// Those of them whose value expires.
+    pub expiring: u64,
     /// The keys with a tombstone, and the ballots of keys, which are stored as tombstones.
     pub tombstones: u64,
     /// The size of the log, in bytes.
@@ -378,7 +378,7 @@ impl Store {
             stats.reads += shard.reads;
             stats.keys += shard.keys();
             stats.tombstones += shard.tombstones;
-            stats.databases.add(&shard.databases);
+            stats.expiring += shard.expiring;
         }
         stats
     }

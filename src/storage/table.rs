@@ -19,7 +19,7 @@ use super::cache_line::{CacheLine, IndexAddresses, LINE_BYTES};
 use super::lock;
 use super::log::Location;
 use crate::types::sync::{Mutex, MutexGuard};
-use crate::types::{Entry, Key, KeyCounts, RangeFloor, Time, Token, TokenRange, Value, Version};
+use crate::types::{Entry, Key, RangeFloor, Time, Token, TokenRange, Value, Version};
 pub use counts::{Usage, UsageBySegment, digest_of, total_usage};
 use floors::Floors;
 use slots::Slots;
@@ -256,8 +256,8 @@ pub struct Shard {
     pub promised: Floors,
     /// The versions up to which data was cleared. They act as floors, and stay when the range moves away.
     pub cleared: Floors,
-    /// The keys with a value that is not droppable.
-    pub databases: KeyCounts,
+    /// The keys with a value that expires and is not droppable.
+    pub expiring: u64,
 }
 
 // The lock takes eight bytes of the line, and a lookup reads only the slice and the vector at the start of `Slots`.

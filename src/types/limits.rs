@@ -24,7 +24,7 @@ pub const MAX_VNODES: u16 = 4_096;
 /// An input that is outside the limits. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LimitError {
-    /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN), less the prefix of a database.
+    /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN).
     Key { len: usize, max: usize },
     /// The value is too long.
     Value { len: usize, max: usize },

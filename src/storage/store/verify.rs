@@ -221,7 +221,8 @@ impl StoreCheck<'_> {
 
     fn counts(&self, report: &mut dyn FnMut(String)) {
         for (index, entries) in self.log.entries.iter().enumerate() {
-            let mut databases = KeyCounts::default();
+            let mut keys = 0;
+            let mut expiring = 0;
             let mut tombstones = 0;
             let mut digest = RangeDigest::default();
             let mut usage = BTreeMap::<u32, Usage>::new();
@@ -236,13 +237,13 @@ impl StoreCheck<'_> {
                 bytes.kept += u64::from(slot.at.length);
                 let sum = digest_of(key, slot.version);
                 digest.add(RangeDigest { versions: 1, tombstones: slot.tombstone.into(), sum, floors: 0 });
-                databases.of_mut(key).keys += u64::from(!slot.tombstone && !key.is_hidden());
-                databases.of_mut(key).expiring += u64::from(!slot.tombstone && slot.expires.is_some());
+                keys += u64::from(!slot.tombstone && !key.is_hidden());
+                expiring += u64::from(!slot.tombstone && slot.expires.is_some());
             }
 
             let shard = &self.shards[index];
-            let held = (shard.databases, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
-            if held != (databases, tombstones, digest, Vec::from_iter(usage)) {
+            let held = (shard.keys(), shard.expiring, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
+            if held != (keys, expiring, tombstones, digest, Vec::from_iter(usage)) {
                 report(format!("WAL-3 shard {index}: found other counts of keys or bytes, expected those of the log"));
             }
         }

@@ -101,7 +101,7 @@ impl Shard {
 
     /// Returns the number of entries that a higher floor can make droppable: tombstones and values that expire.
     pub fn gc_candidates(&self) -> u64 {
-        self.databases.iter().map(|(_, count)| count.expiring).sum::<u64>() + self.current_tombstones()
+        self.expiring + self.current_tombstones()
     }
 
     /// Returns the digest of the whole shard at `now`, without its floors.
@@ -180,9 +180,7 @@ impl Shard {
         } else if is_hidden {
             self.records = apply(self.records, 1);
         } else {
-            let count = self.databases.of_mut(key);
-            count.keys = apply(count.keys, 1);
-            count.expiring = apply(count.expiring, slot.expires.is_some().into());
+            self.expiring = apply(self.expiring, slot.expires.is_some().into());
         }
 
         self.usage.count(slot.at, is_droppable, apply);

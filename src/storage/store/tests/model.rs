@@ -398,7 +398,7 @@ impl Machine {
         let values = || self.state.lasting().into_iter().filter(|(_, entry)| entry.value.is_some());
         assert_eq!(stats.keys, values().count() as u64);
         let expiring = values().filter(|(_, entry)| entry.expires.is_some()).count() as u64;
-        assert_eq!(stats.databases.iter().map(|(_, count)| count.expiring).sum::<u64>(), expiring);
+        assert_eq!(stats.expiring, expiring);
         assert_eq!((stats.reads, stats.hits, stats.misses), (self.reads, self.hits, self.reads - self.hits));
         for number in 0..KEYS {
             let cached = self.cached.iter().find(|(held, _)| *held == key(number)).map(|(_, value)| value.clone());
