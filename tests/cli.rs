@@ -16,6 +16,7 @@ mod interrupt;
 mod json;
 mod kill;
 mod lessons;
+mod old_directories;
 mod prompt;
 mod readme;
 mod render;

@@ -202,10 +202,8 @@ impl Directory {
         })?;
 
         if format.clock != fresh.clock {
-            let name = |clock| if clock == ClockKind::Wall { "wall-clock" } else { "virtual" };
-            let found = name(format.clock);
-            let asked = name(fresh.clock);
-            return Err(StorageError::OtherClock { directory: shown(&directory.path), found, asked });
+            let is_simulated = format.clock == ClockKind::Virtual;
+            return Err(StorageError::OtherClock { directory: shown(&directory.path), is_simulated });
         }
         Ok((directory, labels))
     }

@@ -32,7 +32,7 @@ pub enum StorageError {
     /// A node's log holds more than it did when the data directory was closed. Nothing was changed.
     FromCopy { label: String },
     /// The directory was created with the other kind of clock. Nothing was changed.
-    OtherClock { directory: String, found: &'static str, asked: &'static str },
+    OtherClock { directory: String, is_simulated: bool },
     /// The directory is that of one process in a cluster, and was to be opened as a whole store. Nothing was changed.
     OfLiveNode { directory: String },
     /// A merged segment is damaged, or does not hold what its header says.
@@ -200,9 +200,13 @@ impl StorageError {
                 "move {label} out of the data directory, then put back the original, or rebuild the node with \
                  --recover prefix"
             )),
-            Self::OtherClock { directory, found, asked } => {
-                error(format!("{directory} was created for {found} time, not {asked} time"))
+            Self::OtherClock { directory, is_simulated: true } => {
+                error(format!("{directory} was created for virtual time, not wall-clock time"))
                     .hint("choose another --data-dir")
+            }
+            Self::OtherClock { directory, is_simulated: false } => {
+                error(format!("{directory} was created for wall-clock time, not virtual time"))
+                    .hint("open it with the library (kvsim guide library) or kvsim node, or choose another --data-dir")
             }
             Self::OfLiveNode { directory } => error(format!("{directory} belongs to a single live node"))
                 .hint("start it with kvsim node, or choose another directory"),

@@ -18,13 +18,13 @@ fn temporary() -> tempfile::TempDir {
 }
 
 /// Exit code, standard output and standard error of a `-c` on the directory `d`.
-fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> (Option<i32>, String, String) {
+pub(super) fn on_directory(folder: &Path, commands: &str, flags: &[&str]) -> (Option<i32>, String, String) {
     let output = kvsim(folder).args(["-c", commands, "--data-dir", "d"]).args(flags).output().expect("the program");
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 /// Every file below `folder` with its bytes.
-fn image(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+pub(super) fn image(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
