@@ -6,10 +6,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::internals::storage::disk::{Disk, MemoryDisk, RealDisk};
-use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::internals::storage::record::{self, RecordBody};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Version};
+use kvsim::internals::storage::{
+    Disk, Location, Log, LogIdentity, LogOptions, MemoryDisk, RealDisk, RecordBody, encode_record,
+};
+use kvsim::internals::types::Entry;
+use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Version};
 
 fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
@@ -43,7 +44,7 @@ fn encoding(c: &mut Criterion) {
         bench.iter(|| {
             buffer.clear();
             for (sequence, body) in bodies.iter().enumerate() {
-                record::encode(&mut buffer, 3, sequence as u64, 0, Epoch(1), body);
+                encode_record(&mut buffer, 3, sequence as u64, 0, Epoch(1), body);
             }
             black_box(buffer.len())
         });

@@ -3,8 +3,8 @@
 use std::hint::black_box;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::internals::types::{NodeId, Token};
 use kvsim::ring::{Member, Ring};
+use kvsim::{NodeId, Token};
 
 const VNODES: u16 = 128;
 const COPIES: u8 = 3;

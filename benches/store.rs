@@ -7,13 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::{KeyValueStore, SyncPolicy};
+use kvsim::{Builder, KeyValueStore, SyncPolicy};
 
 const KEYS: usize = 10_000;
 const MANY_KEYS: usize = 200_000;
 const BATCH: usize = 64;
 
-fn store(builder: kvsim::internals::embedded::Builder) -> KeyValueStore {
+fn store(builder: Builder) -> KeyValueStore {
     let store = builder.cache_entries(KEYS).build().expect("a store");
     for label in ["node1", "node2", "node3"] {
         store.add_server(label).expect("a server");

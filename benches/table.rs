@@ -6,12 +6,9 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::internals::storage::cache::CacheLimit;
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::storage::log::{LogIdentity, LogOptions};
-use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::storage::{CacheLimit, LogIdentity, LogOptions, MemoryDisk, PutResult, Store, StoreOptions};
+use kvsim::internals::types::{Entry, Rng};
+use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 

@@ -35,8 +35,8 @@ mod writer;
 pub mod zones;
 
 pub use anomalies::{Anomalies, Outage};
-pub use dependencies::{IsolationAnomaly, ObservedTransaction, find_isolation_anomaly};
-pub use file::{MalformedHistory, read};
+pub use dependencies::{ObservedTransaction, find_isolation_anomaly};
+pub use file::read;
 pub use recorder::{HistoryRecorder, RecordedHistory, Ticket};
 pub use verdict::{Verdict, Violation, judge};
 pub use writer::{HistoryFormat, write};

@@ -1,47 +1,20 @@
-//! The private modules, for `main.rs`, `tests/` and `benches/`. They may change at any time.
+//! The private items that `main.rs`, `tests/` and `benches/` name, by top-level module. They may change at any time.
+//!
+//! Each is exported by its name, never by a glob or with its module, so that the compiler finds the code that nobody
+//! uses. An item is renamed if its name says too little without its module.
 
-#![allow(missing_docs, reason = "each module has the docs of the one that it mirrors")]
+#[cfg(feature = "cli")]
+pub mod api {
+    pub use crate::api::recording::RecordedEvent;
+}
 
 #[cfg(feature = "cli")]
 pub mod cli {
-    pub use crate::cli::*;
+    pub use crate::cli::{command as clap_command, main, print_error};
 }
 
 #[cfg(feature = "cli")]
-pub mod command {
-    pub use crate::command::*;
-}
-
-#[cfg(feature = "cli")]
-pub mod demo {
-    pub use crate::shell::demo::*;
-}
-
-pub mod embedded {
-    pub use crate::embedded::*;
-}
-
-#[cfg(feature = "cli")]
-pub mod history {
-    pub use crate::history::*;
-}
-
-pub mod node {
-    pub use crate::node::*;
-}
-
-pub mod protocol {
-    pub use crate::protocol::*;
-}
-
-#[cfg(feature = "cli")]
-pub mod remote {
-    pub use crate::remote::*;
-}
-
-#[cfg(feature = "cli")]
-pub mod rig {
-    pub use crate::api::recording::RecordedEvent;
+pub mod cluster {
     pub use crate::cluster::check::ack_history::{AckHistory, UnsyncedLoss};
     pub use crate::cluster::check::disks::written_promises;
     pub use crate::cluster::check::rules::election::{VoterPromises, check_elected};
@@ -53,6 +26,7 @@ pub mod rig {
     };
     pub use crate::cluster::check::truth::{believed, is_removed, promises_in_memory};
     pub use crate::cluster::observers::Observer;
+    pub use crate::cluster::record::explain::EVENT_KINDS;
     pub use crate::cluster::rig::Rig;
     pub use crate::cluster::view::WorldView;
     pub use crate::cluster::world::clients::PendingClient;
@@ -62,23 +36,98 @@ pub mod rig {
 }
 
 #[cfg(feature = "cli")]
-pub mod shell {
-    pub use crate::shell::*;
+pub mod command {
+    pub use crate::command::capacity_flags::CapacityFlags;
+    pub use crate::command::grammar::{ArgKind, HelpGroup, HelpSubject, SPECS, find as find_spec};
+    pub use crate::command::help::text as help_text;
+    pub use crate::command::latency::read as parse_latency;
+    pub use crate::command::numbers::{counted, grouped, timespan};
+    pub use crate::command::render::json::{line as json_line, render as render_json};
+    pub use crate::command::render::text::render as render_text;
+    pub use crate::command::render::{TextStyle, TextWriter, diagram};
+    pub use crate::command::response::{KeyResult, LoadProgress, PutResponse};
+    pub use crate::command::split::{Statement, Word, is_open, statements};
+    pub use crate::command::units::{
+        MAX_DURATION, MAX_OFFSET, duration as parse_duration, factor as parse_factor, mix as parse_mix,
+        offset as parse_offset, percent as parse_percent, sides as parse_sides, size as parse_size,
+    };
+    pub use crate::command::wrap::fold;
+    pub use crate::command::{Command, CommandError, Milestone, ParsedCommand, Response, UsageError, execute, parse};
 }
 
-pub mod storage {
-    pub use crate::storage::*;
-}
-
-pub mod topology {
-    pub use crate::ring::topology::*;
-}
-
-pub mod types {
-    pub use crate::types::*;
+pub mod embedded {
+    pub use crate::embedded::inline::InlineDriver;
 }
 
 #[cfg(feature = "cli")]
-pub use crate::cluster::record::explain::EVENT_KINDS;
-pub use crate::named_enum;
-pub use crate::ring::naive::NaiveRing;
+pub mod history {
+    pub use crate::history::zones::{Anomaly, HistoryAction, HistoryEntry, check as check_zones};
+    pub use crate::history::{Action, Moment, ObservedTransaction, Operation, Outcome, find_isolation_anomaly, judge};
+}
+
+pub mod node {
+    pub use crate::node::{ClientAnswer, ClientOp, CommitResult, Durability, NodeEvent, Replica, SWEEP_EVERY};
+}
+
+pub mod protocol {
+    pub use crate::protocol::agent::{Agent, AgentEvent, AgentMessage, ChangeId, LeaderTask};
+    pub use crate::protocol::election::{
+        AcceptedTopology, ELECTION_BOUND, Election, ElectionMessage, HardState, TopologyOrder,
+    };
+    pub use crate::protocol::envelope::{Body, Envelope, RequestId, TaskId};
+    pub use crate::protocol::hints::Hints;
+    pub use crate::protocol::hlc::is_from_future;
+    pub use crate::protocol::membership::{
+        MAX_MESSAGE_BYTES, MemberState, MemberView, Membership, MembershipEvent, MembershipOutbox,
+    };
+    pub use crate::protocol::message::{Origin, Refusal, Reply, Request};
+    pub use crate::protocol::operation::{
+        FailureReason, MAX_NEW_VERSIONS, MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable, WIDEN_AFTER,
+    };
+    pub use crate::protocol::ring_change::{
+        Change, ChangeOutcome, ChangeStep, RESEND_AFTER, RingChange, SILENCE_TIMEOUT, TransferStats,
+    };
+    pub use crate::protocol::wire::{Frame, FrameError, Frames, PeerAddr, PeerList, VERSION as WIRE_VERSION};
+    pub use crate::protocol::witness::{LogClaim, LogMark};
+}
+
+#[cfg(feature = "cli")]
+pub mod remote {
+    pub use crate::remote::{ClientFlags, LiveClient, NodeAddr};
+}
+
+pub mod ring {
+    pub use crate::ring::naive::NaiveRing;
+    pub use crate::ring::topology::{MAX_VOTERS, Need, ReadPlan, Stage, Topology, TopologyRecord, WritePlan};
+}
+
+#[cfg(feature = "cli")]
+pub mod shell {
+    pub use crate::shell::demo::{ChapterStep, lessons};
+    pub use crate::shell::{
+        LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into, save_seed, stdout_style,
+    };
+}
+
+pub mod storage {
+    pub use crate::storage::cache::{Cache, CacheIndex, CacheLimit};
+    pub use crate::storage::directory::{ClockKind, Directory, Manifest};
+    pub use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk, RealDisk, SyncFault};
+    pub use crate::storage::key_map::KeyMap;
+    pub use crate::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery};
+    pub use crate::storage::record::{
+        FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader, decode as decode_record,
+        encode as encode_record, seed as record_seed,
+    };
+    pub use crate::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+}
+
+pub mod types {
+    pub use crate::named_enum;
+    pub use crate::types::escape::{escaped, is_unsafe, word as escaped_word};
+    pub use crate::types::rng::{Rng, RngStreams};
+    pub use crate::types::{
+        ByToken, DEFAULT_MAX_VALUE, Entry, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, RangeDigest, RangeFloor, RunId,
+        parse_integer,
+    };
+}

@@ -83,6 +83,10 @@
 
 // Tests may be long.
 #![cfg_attr(not(test), warn(clippy::too_many_lines))]
+#![cfg_attr(
+    not(feature = "cli"),
+    allow(dead_code, unused_imports, reason = "much of the lower modules serves only the simulator and the nodes")
+)]
 
 pub mod api;
 #[cfg(feature = "cli")]
@@ -114,7 +118,6 @@ mod page;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod protocol;
 #[cfg(feature = "cli")]
-#[allow(missing_docs, reason = "only `internals` exports it")]
 mod remote;
 #[cfg(feature = "cli")]
 mod server;

@@ -3,7 +3,7 @@
 //! A seed gives a [plan](plan::SeedPlan): the requests of clients, and the faults and admin commands between them. The plan
 //! is [played](seed_run) on a [`Cluster`] whose [watcher](crate::watcher) checks every event. Then the faults end, and the
 //! cluster has to recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without
-//! deletes are also checked for [linearizability](kvsim::internals::history::zones).
+//! deletes are also checked for [linearizability](kvsim::internals::history::check_zones).
 //!
 //! A seed that fails is reported with the command that replays it on any machine, and then [shrunk](shrink).
 //!
@@ -35,9 +35,7 @@ use std::{num::NonZero, ops::RangeInclusive, time::Duration};
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use kvsim::cluster::Cluster;
-use kvsim::internals::command::numbers::{counted, grouped};
-use kvsim::internals::command::render::{TextStyle, TextWriter};
-use kvsim::internals::command::{grammar::ArgKind, units};
+use kvsim::internals::command::{ArgKind, TextStyle, TextWriter, counted, grouped, parse_duration};
 
 use self::{gate::CoverageGate, plan::SeedPlan, profile::Profile, runner::Campaign, seed_run::Violation, story::Story};
 
@@ -49,7 +47,7 @@ pub struct CampaignFlags {
     pub seeds: Option<(u64, u64)>,
 
     /// Run seeds, starting at 1, for this long: 90s, 10m, 1h
-    #[arg(long = "for", value_name = "D", value_parser = parse_duration, conflicts_with = "minutes")]
+    #[arg(long = "for", value_name = "D", value_parser = parse_time_limit, conflicts_with = "minutes")]
     pub duration: Option<Duration>,
 
     /// The same as --for, in minutes
@@ -89,8 +87,8 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), &'static str> {
     seeds.filter(|(first, end)| first < end).ok_or("expected A..B with A less than B, such as 1..1001 (B is excluded)")
 }
 
-fn parse_duration(text: &str) -> Result<Duration, String> {
-    let time = units::duration(text).filter(|time| time.0 > 0);
+fn parse_time_limit(text: &str) -> Result<Duration, String> {
+    let time = parse_duration(text).filter(|time| time.0 > 0);
     time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("expected {}", ArgKind::Lifetime.name()))
 }
 

@@ -33,9 +33,9 @@ mod updates;
 mod views;
 mod workload;
 
+use kvsim::Level;
 use kvsim::api::RequestOptions;
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::types::Level;
 
 use crate::watcher::Watch;
 

@@ -8,10 +8,7 @@ mod output;
 
 use kvsim::api::{Backend, ErrorCode, KeyAction, KeyRequest, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::command::render::TextStyle;
-use kvsim::internals::command::render::text::render;
-use kvsim::internals::command::split::statements;
-use kvsim::internals::command::{CommandError, execute, parse};
+use kvsim::internals::command::{CommandError, TextStyle, execute, parse, render_text, statements};
 
 #[test]
 fn map_conforms() {
@@ -178,5 +175,5 @@ fn assert_offers(backend: &mut impl Backend, offered: &[&str]) {
 fn run(backend: &mut impl Backend, line: &str) -> Result<String, CommandError> {
     let statement = statements(line.as_bytes())?.next().unwrap()?;
     let response = execute(backend, parse(statement)?.command, &mut |_| Ok(()))?;
-    Ok(String::from_utf8(render(&response, TextStyle::default())).unwrap())
+    Ok(String::from_utf8(render_text(&response, TextStyle::default())).unwrap())
 }

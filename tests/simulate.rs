@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, value_parser};
 use kvsim::internals::cli::print_error;
-use kvsim::internals::shell::{self, OutputFormat, SessionStatus};
+use kvsim::internals::shell::{OutputFormat, SessionStatus, save_seed, stdout_style};
 use kvsim::internals::types::MAX_NODES;
 
 use self::campaign::{CampaignConfig, CampaignFlags, CampaignStatus};
@@ -83,7 +83,7 @@ fn check_and_run() -> anyhow::Result<SessionStatus> {
     let invalid = |problem| Arguments::command().error(ErrorKind::ArgumentConflict, problem);
     let config = arguments.config().map_err(invalid)?;
     if let Some(path) = &arguments.save {
-        shell::save_seed(path, || campaign::record(&config))?;
+        save_seed(path, || campaign::record(&config))?;
     }
     Ok(simulate(&config)?)
 }
@@ -98,7 +98,7 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
     // The campaign reports a panic as the failure of its seed, so the default hook need not print it.
     std::panic::set_hook(Box::new(|_| {}));
 
-    match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
+    match campaign::run(config, stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr())? {
         CampaignStatus::Stopped => Ok(SessionStatus::Interrupted),
         status => Ok(SessionStatus::of(status == CampaignStatus::Clean)),
     }

@@ -104,6 +104,20 @@ fn every_file_is_compiled() {
     }
 }
 
+/// The compiler counts all that `internals` exports as used, so a needless export hides dead code.
+#[test]
+fn internals_exports_only_what_is_named() {
+    let users = [sources("tests"), sources("benches")].concat();
+    let texts = users.iter().map(|(_, text)| text.as_str()).chain([include_str!("../src/main.rs")]);
+    let named: BTreeSet<&str> = texts.flat_map(|text| text.split("internals::").skip(1)).flat_map(used_names).collect();
+
+    let internals = code(include_str!("../src/internals.rs"));
+    assert!(!internals.contains('*'), "src/internals.rs has a glob: export each item by its name");
+    let unused: Vec<&str> =
+        internals.split("pub use ").skip(1).flat_map(used_names).filter(|name| !named.contains(name)).collect();
+    assert!(unused.is_empty(), "src/internals.rs exports {unused:?}, which no test and no benchmark imports");
+}
+
 #[test]
 fn the_store_has_few_dependencies() {
     let arguments = ["tree", "--no-default-features", "--edges=normal", "--prefix=none", "--locked", "--offline"];
@@ -192,6 +206,13 @@ fn imported_names(rest: &str) -> Vec<&str> {
     let Some(list) = rest.strip_prefix('{') else { return vec![first_name(rest)] };
     let list = list.split(';').next().unwrap_or_default();
     list.split(',').map(|item| first_name(item.trim_start())).collect()
+}
+
+/// Returns the names that the rest of a `use` brings into scope: `B` and `d` for `a::{B, c as d};`.
+fn used_names(rest: &str) -> Vec<&str> {
+    let paths = rest.split(';').next().unwrap_or_default().split([',', '{', '}']);
+    let names = paths.filter_map(|path| path.trim().rsplit([':', ' ']).next());
+    names.map(first_name).filter(|name| !name.is_empty()).collect()
 }
 
 /// Returns the module from which `code` imports `name`: `a` for `pub use a::{B, name};`.

@@ -44,11 +44,10 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::api::CheckReport;
-use kvsim::cluster::Cluster;
-use kvsim::internals::protocol::envelope::OperationId;
-use kvsim::internals::protocol::hlc::is_from_future;
-use kvsim::internals::rig::{Finding, MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
-use kvsim::internals::types::{Epoch, Key, NodeId, Time, Version};
+use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::cluster::{Finding, MemberBelief, MembershipChecker, Observation, Observer, Rig, WorldView};
+use kvsim::internals::protocol::is_from_future;
+use kvsim::{Epoch, Key, NodeId, Time, Version};
 
 use self::availability::Impairments;
 use self::changes::ChangeTraffic;

@@ -23,7 +23,7 @@ pub use axis::{PlotLayout, bar_scale};
 pub use clients::clients_with_plots;
 pub use explain::{diagram, is_same_loss, participants};
 pub use findings::Column;
-pub use tips::{Tip, tip};
+pub use tips::tip;
 pub use verdict::{ProofDiagram, operation_label};
 pub use writer::{TextStyle, TextWriter, with_prefix};
 

@@ -34,7 +34,7 @@ mod frame;
 #[cfg(test)]
 mod tests;
 
-pub use content::{MAX_ADDRESS_BYTES, MAX_CONTENT_BYTES, PeerAddr, PeerList};
+pub use content::{MAX_CONTENT_BYTES, PeerAddr, PeerList};
 pub use frame::{Frame, FrameError, Frames, VERSION};
 
 pub use crate::protocol::envelope::Envelope;

@@ -135,10 +135,9 @@ pub struct TopologyRecord {
 /// The members and rings of one epoch.
 ///
 /// ```
-/// use kvsim::Level;
+/// use kvsim::internals::ring::{Stage, Topology};
 /// use kvsim::ring::Member;
-/// use kvsim::internals::topology::{Stage, Topology};
-/// use kvsim::internals::types::{Epoch, Key, NodeId};
+/// use kvsim::{Epoch, Key, Level, NodeId};
 ///
 /// let member = |id, label: &str| Member { id: NodeId(id), label: label.into(), vnodes: 128 };
 /// let mut record = Topology::empty(3, 128).record().clone();

@@ -12,7 +12,9 @@ mod faulty;
 mod memory;
 mod real;
 
-pub use faulty::{CrashEffect, FaultyDisk, ReadFault, SyncFault};
+#[cfg(test)]
+pub use faulty::ReadFault;
+pub use faulty::{CrashEffect, FaultyDisk, SyncFault};
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
 

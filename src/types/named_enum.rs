@@ -19,6 +19,7 @@ macro_rules! named_enum {
 
         impl $type {
             /// All variants, in order.
+            #[allow(dead_code, reason = "some enums need only the names")]
             $vis const ALL: [$type; [$($name),+].len()] = [$($type::$variant),+];
 
             /// Returns the variant's name.

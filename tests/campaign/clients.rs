@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::Time;
 use kvsim::api::{Error, OpReport, ReadReport, RequestOptions, TransactionReport, WriteReport};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
-use kvsim::internals::rig::{Rig, violation};
-use kvsim::internals::types::Time;
+use kvsim::internals::cluster::{Rig, violation};
+use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
 
 use super::plan::{PlanOp, PlanRequest, number_of, value_of};
 use super::transactions::TransactionClients;
@@ -170,7 +170,7 @@ fn history_since(
 
 /// Returns the time of the first read that is not linearizable, and the violation.
 fn first_anomaly(history: &[HistoryEntry<String>]) -> Option<(Time, String)> {
-    if zones::check(history).is_empty() {
+    if check_zones(history).is_empty() {
         return None;
     }
 
@@ -178,7 +178,7 @@ fn first_anomaly(history: &[HistoryEntry<String>]) -> Option<(Time, String)> {
     let anomaly_by = |time: u64| {
         let earlier =
             history.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
-        zones::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
+        check_zones(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
     };
     let mut times: Vec<u64> = history.iter().filter_map(|op| op.finish).collect();
     times.sort_unstable();

@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{DiskCorruption, DiskFault, Fault, HealScope, KillStage};
-use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::rng::{Rng, RngStreams};
-use kvsim::internals::types::{Level, Limits, Time};
+use kvsim::cluster::{ClusterConfig, Limits, Trap, TrapEffect};
+use kvsim::internals::types::{Rng, RngStreams};
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};

@@ -10,9 +10,9 @@ use std::fmt;
 
 use kvsim::api::{AdminCommand, DiskCorruption, DiskFault, Error, Fault, HealScope};
 use kvsim::cluster::{Cluster, ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::named_enum;
-use kvsim::internals::rig::Rig;
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::cluster::Rig;
+use kvsim::internals::types::named_enum;
+use kvsim::{Level, Time};
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]

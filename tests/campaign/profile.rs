@@ -1,7 +1,6 @@
 //! Profiles: the faults that a campaign may turn on, and how often each is drawn.
 
-use kvsim::internals::named_enum;
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::{Rng, named_enum};
 
 named_enum! {
     /// A set of faults for a campaign.

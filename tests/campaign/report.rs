@@ -3,12 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::Time;
 use kvsim::cluster::ClusterConfig;
-use kvsim::internals::command::capacity_flags::CapacityFlags;
-use kvsim::internals::command::numbers::{counted, grouped, timespan};
-use kvsim::internals::command::render::{self, TextWriter};
-use kvsim::internals::command::wrap::fold;
-use kvsim::internals::types::Time;
+use kvsim::internals::command::{CapacityFlags, TextWriter, counted, diagram, fold, grouped, json_line, timespan};
 use serde_json::{Value, json};
 
 use super::plan::{Mechanism, PlanStep, SeedPlan};
@@ -82,7 +79,7 @@ pub(super) fn json(config: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let failed = campaign.failed.as_ref();
     let violation =
         failed.map(|(seed, found)| json!({ "seed": seed, "invariant": found.invariant(), "what": found.what }));
-    render::json::line(&json!({
+    json_line(&json!({
         "command": "simulate", "ok": campaign.status() == CampaignStatus::Clean, "stopped": campaign.is_stopped,
         "profile": config.profile.name(), "first_seed": config.seeds.start(), "seeds": totals.seeds,
         "ops": totals.ops(), "answers": totals.answers,
@@ -159,7 +156,7 @@ pub(super) fn story(page: &mut TextWriter, width: usize, plans: [&SeedPlan; 2], 
         page.line("");
         let last = &before[before.len().saturating_sub(MAX_MESSAGES)..];
         let nodes: BTreeSet<&str> = last.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
-        render::diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
+        diagram(page, &Vec::from_iter(nodes), last, Time(0), width);
     }
 }
 

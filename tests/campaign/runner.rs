@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use std::{sync::mpsc, thread};
 
-use kvsim::internals::rig::violation;
+use kvsim::internals::cluster::violation;
 
 use super::seed_run::{SeedOutcome, Violation, play};
 use super::{CampaignConfig, CampaignStatus, gate::Totals};

@@ -11,11 +11,12 @@ use std::fmt::Display;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use kvsim::api::{Error, TracedMessage};
-use kvsim::cluster::{AdminJob, Backing, Cluster};
-use kvsim::internals::rig::{self, RecordedEvent, Rig};
-use kvsim::internals::storage::disk::{Disk, MemoryDisk};
-use kvsim::internals::types::{ErrorCode, Time};
+use kvsim::Time;
+use kvsim::api::{Error, ErrorCode, TracedMessage};
+use kvsim::cluster::{AdminJob, Backing, Cluster, Disk};
+use kvsim::internals::api::RecordedEvent;
+use kvsim::internals::cluster::{self, Rig};
+use kvsim::internals::storage::MemoryDisk;
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
@@ -101,7 +102,7 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 
     let (what, steps) = match played {
         Ok(Ok(outcome)) => return outcome,
-        Ok(Err(error)) => (rig::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
+        Ok(Err(error)) => (cluster::violation("MOVE-4", "the start", an_error(error), "a cluster"), 0),
         Err(panic) => (panic_text(&*panic), plan.steps.len()),
     };
     SeedOutcome { violation: Some(Violation { what, at: Time(0), steps }), ..SeedOutcome::default() }
@@ -148,7 +149,7 @@ enum EarlyEnd {
 type RunResult<T = ()> = Result<T, EarlyEnd>;
 
 fn violation<T>(invariant: &str, subject: impl Display, found: impl Display, expected: impl Display) -> RunResult<T> {
-    Err(EarlyEnd::Violation(rig::violation(invariant, subject, found, expected)))
+    Err(EarlyEnd::Violation(cluster::violation(invariant, subject, found, expected)))
 }
 
 /// Ends the run if there is a violation.

@@ -1,8 +1,7 @@
 use kvsim::api::{DiskCorruption, MessageEnd, TracedMessage};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::rig::Rig;
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::cluster::Rig;
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanStep, SeedPlan};
 use super::profile::Profile;

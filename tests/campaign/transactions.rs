@@ -9,12 +9,14 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim::api::{
+    Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, KeyWrite, OpReport, RequestOptions, Transaction,
+};
 use kvsim::cluster::{Cluster, OperationId};
+use kvsim::internals::cluster::violation;
 use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
-use kvsim::internals::rig::violation;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Condition, Key, KeyChange, KeyWrite, Level, Time, Transaction, Value, parse_integer};
+use kvsim::internals::types::{Rng, parse_integer};
+use kvsim::{Key, Level, Time, Value};
 
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
 use super::updates::Periods;

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
+use kvsim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::command::numbers::counted;
-use kvsim::internals::history::{self, Action, Moment, Operation, Outcome};
-use kvsim::internals::rig::violation;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Condition, KeyChange, Level, Time, Value, Version, parse_integer};
+use kvsim::internals::cluster::violation;
+use kvsim::internals::command::counted;
+use kvsim::internals::history::{Action, Moment, Operation, Outcome, judge};
+use kvsim::internals::types::{Rng, parse_integer};
+use kvsim::{Level, Time, Value, Version};
 
 use super::plan::{HotOp, PlanOp, PlanStep, SeedPlan, value_of};
 use crate::watcher::Watch;
@@ -211,7 +211,7 @@ fn wrong_order(requests: &[(&HotRequest, &Ending)]) -> Option<(Time, String, Str
         return Some((at, "a refused condition that holds".to_owned(), "a write".to_owned()));
     }
 
-    let proof = history::judge(&operations, &mut |_| {}).violations.into_iter().next()?.operations;
+    let proof = judge(&operations, &mut |_| {}).violations.into_iter().next()?.operations;
     let at = proof.iter().filter_map(|operation| operation.end.time).max()?;
     Some((at, format!("no order for {}", counted(proof.len() as u64, "operation")), "a linearizable one".to_owned()))
 }

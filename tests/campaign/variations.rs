@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::Time;
 use kvsim::api::{Fault, HealScope};
 use kvsim::cluster::{Capacity, ServiceTime, Trap, TrapEffect};
-use kvsim::internals::types::Time;
-use kvsim::internals::types::rng::{Rng, RngStreams};
+use kvsim::internals::types::{Rng, RngStreams};
 
 use super::draw::{ENTRY_BYTES, pick, tiny};
 use super::plan::{Mechanism, NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::storage::directory::LockedDir;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir};
 
 use crate::cli::{kvsim, objects, text};
 

@@ -7,7 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::command::SPECS;
+use kvsim::internals::types::Rng;
 
 use crate::cli::{self, json, kvsim, objects, parsed, run, text};
 
@@ -404,7 +405,7 @@ fn invalid_name_is_escaped_once() {
 fn help_examples_run_on_new_cluster() {
     let folder = temporary();
     fs::write(folder.path().join("cities.tsv"), "city:1\tShanghai\n").expect("a file");
-    for spec in kvsim::internals::command::grammar::SPECS {
+    for spec in SPECS {
         let output = kvsim(folder.path()).args(["-c", spec.example]).output().expect("the program");
         assert_eq!(output.status.code(), Some(0), "{}: {}", spec.example, text(&output.stderr));
     }

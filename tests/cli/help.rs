@@ -3,19 +3,18 @@
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use crate::cli::{kvsim, text};
-use kvsim::internals::command::grammar::{HelpSubject, SPECS};
-use kvsim::internals::command::split::statements;
-use kvsim::internals::command::{help, parse};
+use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::command::{HelpSubject, SPECS, find_spec, help_text, parse, statements};
 
 #[test]
 fn overview() {
-    let lists = [HelpSubject::Basics, HelpSubject::Everything].map(|list| help::text(list, 80).join("\n"));
+    let lists = [HelpSubject::Basics, HelpSubject::Everything].map(|list| help_text(list, 80).join("\n"));
     insta::assert_snapshot!(lists.join("\n\n--------\n\n"));
 }
 
 #[test]
 fn each_command() {
-    let all: Vec<String> = SPECS.iter().map(|spec| help::text(HelpSubject::Command(spec), 80).join("\n")).collect();
+    let all: Vec<String> = SPECS.iter().map(|spec| help_text(HelpSubject::Command(spec), 80).join("\n")).collect();
     insta::assert_snapshot!(all.join("\n\n--------\n\n"));
 }
 
@@ -84,13 +83,13 @@ fn errors_of_the_grammar() {
 
 #[test]
 fn help_fits_screen_and_lists_event_kinds() {
-    for first_screen in [help::text(HelpSubject::Basics, 80).join("\n"), printed("--help")] {
+    for first_screen in [help_text(HelpSubject::Basics, 80).join("\n"), printed("--help")] {
         assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
         assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
     }
-    let events = kvsim::internals::command::grammar::find("events").expect("events");
+    let events = find_spec("events").expect("events");
     let flag = events.flag("--kind").expect("--kind");
-    for (kind, _) in kvsim::internals::EVENT_KINDS {
+    for (kind, _) in EVENT_KINDS {
         assert!(flag.summary.split([' ', ',', ';']).any(|word| word == kind), "{kind}");
     }
 }

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use kvsim::internals::demo::{self, ChapterStep};
+use kvsim::internals::shell::{ChapterStep, lessons};
 
 use crate::cli::{kvsim, run, text};
 
@@ -61,7 +61,7 @@ fn played(commands: &str) -> String {
 
 #[test]
 fn exercises_accept_only_correct_solutions() {
-    assert_eq!(demo::lessons().len(), SOLUTIONS.len());
+    assert_eq!(lessons().len(), SOLUTIONS.len());
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
         for (answer, code) in [(right, 0), (wrong, 1), ("nodes; solution; next", 1)] {
             let (ended, output) = mark(&number.to_string(), answer);
@@ -75,7 +75,7 @@ fn exercises_accept_only_correct_solutions() {
 
 #[test]
 fn builtin_solutions_complete_lessons() {
-    for ((number, lesson), (_, wrong)) in (1..).zip(demo::lessons()).zip(SOLUTIONS) {
+    for ((number, lesson), (_, wrong)) in (1..).zip(lessons()).zip(SOLUTIONS) {
         let correct = |step: &ChapterStep| {
             if let ChapterStep::Question(question) = step { ('a'..).nth(question.correct) } else { None }
         };

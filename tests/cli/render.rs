@@ -4,15 +4,14 @@ use kvsim::api::latency::Latency;
 use kvsim::api::{
     ChangeUnderWay, CheckReport, DiskFault, Error, EventReport, Fault, FaultReport, HealReport, LeaderReport,
     LeaderView, MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeCounters, NodeReport,
-    OperationCounts, PairReport, Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport,
-    StatusReport, VoterReport, WriteReport,
+    OperationCounts, PairReport, Placement, ReadReport, RepairReport, RepairStats, RestartReport, RingChangeReport,
+    StatsReport, StatusReport, VoterReport, WriteReport,
 };
-use kvsim::internals::command::Response;
-use kvsim::internals::command::grammar::HelpSubject;
-use kvsim::internals::command::render::{TextStyle, json, text};
-use kvsim::internals::command::response::{KeyResult, LoadProgress, PutResponse};
-use kvsim::internals::protocol::ring_change::RepairStats;
-use kvsim::internals::types::{Epoch, Level, Levels, NodeId, Time, Version};
+use kvsim::internals::command::{
+    HelpSubject, KeyResult, LoadProgress, PutResponse, Response, SPECS, TextStyle, render_json, render_text,
+};
+use kvsim::internals::types::is_unsafe;
+use kvsim::{Epoch, Level, Levels, NodeId, Time, Version};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
@@ -425,29 +424,29 @@ fn lossless(bytes: &[u8]) -> String {
 
 #[test]
 fn text_in_a_pipe() {
-    insta::assert_snapshot!(shown(|_, response| text::render(response, PIPE)));
+    insta::assert_snapshot!(shown(|_, response| render_text(response, PIPE)));
 }
 
 #[test]
 fn text_on_a_terminal() {
-    insta::assert_snapshot!(shown(|_, response| text::render(response, TERMINAL)));
+    insta::assert_snapshot!(shown(|_, response| render_text(response, TERMINAL)));
 }
 
 #[test]
 fn json_lines() {
-    insta::assert_snapshot!(shown(json::render));
+    insta::assert_snapshot!(shown(render_json));
 }
 
 #[test]
 fn colour_is_added_around_lines_only() {
     let colour = TextStyle { color: true, ..TERMINAL };
-    let put = text::render(&Response::Put(written(b"apple", b"1")), colour);
+    let put = render_text(&Response::Put(written(b"apple", b"1")), colour);
     insta::assert_snapshot!(lossless(&put));
     for (command, response) in answers() {
-        let coloured = anstream::adapter::strip_bytes(&text::render(&response, colour)).into_vec();
+        let coloured = anstream::adapter::strip_bytes(&render_text(&response, colour)).into_vec();
         // Clearing the screen is the one answer that is an escape sequence.
         if !matches!(response, Response::ClearScreen) {
-            assert_eq!(coloured, text::render(&response, TERMINAL), "{command}");
+            assert_eq!(coloured, render_text(&response, TERMINAL), "{command}");
         }
     }
 }
@@ -458,9 +457,9 @@ fn unsafe_characters_are_escaped() {
         if matches!(response, Response::ClearScreen) {
             continue;
         }
-        for bytes in [text::render(&response, TERMINAL), json::render(command, &response)] {
+        for bytes in [render_text(&response, TERMINAL), render_json(command, &response)] {
             let text = String::from_utf8(bytes).expect("text");
-            let unsafe_char = text.chars().find(|c| *c != '\n' && kvsim::internals::command::escape::is_unsafe(*c));
+            let unsafe_char = text.chars().find(|c| *c != '\n' && is_unsafe(*c));
             assert_eq!(unsafe_char, None, "{command}");
         }
     }
@@ -469,7 +468,7 @@ fn unsafe_characters_are_escaped() {
 #[test]
 fn narrow_windows_shorten_the_bars() {
     let narrow = TextStyle { width: 40, ..TERMINAL };
-    let show = |look| String::from_utf8(text::render(&Response::Show(stats()), look)).expect("text");
+    let show = |look| String::from_utf8(render_text(&Response::Show(stats()), look)).expect("text");
     assert!(show(narrow).matches('█').count() < show(TERMINAL).matches('█').count());
 }
 
@@ -478,7 +477,7 @@ fn nodes_fit_40_columns() {
     let listed = |state| {
         let status = StatusReport { node: node("node1", state, 0, 0, 0.0), owns: 1.0, host_id: 0xabcd };
         let response = Response::Nodes { nodes: vec![status], change: None };
-        String::from_utf8(text::render(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
+        String::from_utf8(render_text(&response, TextStyle { width: 40, ..TERMINAL })).expect("text")
     };
     for text in ["up", "recovering"].map(listed) {
         assert!(text.lines().all(|line| line.chars().count() <= 40), "{text}");
@@ -492,13 +491,13 @@ fn output_fits_narrow_terminal() {
     let look = TextStyle { width: 50, ..TERMINAL };
     let wide = |name: &str| matches!(name, "put" | "get" | "keys" | "events" | "history");
     for (name, response) in answers().into_iter().filter(|(name, _)| !wide(name)) {
-        let text = String::from_utf8(text::render(&response, look)).expect("text");
+        let text = String::from_utf8(render_text(&response, look)).expect("text");
         for line in text.lines() {
             assert!(line.chars().count() <= 50, "{name}: {line}");
         }
     }
-    for spec in kvsim::internals::command::grammar::SPECS {
-        let text = text::render(&Response::Help(HelpSubject::Command(spec)), look);
+    for spec in SPECS {
+        let text = render_text(&Response::Help(HelpSubject::Command(spec)), look);
         assert!(text.split(|byte| *byte == b'\n').all(|line| line.len() <= 50), "{}", spec.name);
     }
 }
@@ -506,7 +505,7 @@ fn output_fits_narrow_terminal() {
 #[test]
 fn json_lines_start_with_command_and_ok() {
     for (command, response) in answers() {
-        let line = String::from_utf8(json::render(command, &response)).expect("text");
+        let line = String::from_utf8(render_json(command, &response)).expect("text");
         assert_eq!(line.matches('\n').count(), 1, "{line}");
         assert!(line.starts_with(&format!("{{\"command\":\"{command}\",\"ok\":{}", response.ok())), "{line}");
         serde_json::from_str::<serde_json::Value>(&line).expect("JSON");

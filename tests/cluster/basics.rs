@@ -2,7 +2,7 @@
 
 use kvsim::api::{Error, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT};
-use kvsim::internals::types::{Level, Levels, Time};
+use kvsim::{Level, Levels, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

@@ -3,7 +3,7 @@
 use kvsim::api::latency::Latency;
 use kvsim::api::{ClientsOptions, ClientsReport, Load, LoadInterval, RequestOptions, ResendOptions, Ycsb};
 use kvsim::cluster::{Backing, Capacity, Cluster, ClusterConfig, MAX_IN_FLIGHT, ServiceTime};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

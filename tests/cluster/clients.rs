@@ -3,7 +3,7 @@
 use kvsim::api::latency::Latency;
 use kvsim::api::{ClientsOptions, ClientsReport, Load, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};

@@ -2,7 +2,7 @@
 
 use kvsim::api::{HealScope, RequestOptions};
 use kvsim::cluster::Cluster;
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use kvsim::SyncPolicy;
 use kvsim::api::{DiskCorruption, OpenReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::storage::directory::LockedDir;
-use kvsim::internals::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, LockedDir};
+use kvsim::internals::storage::{CrashEffect, FaultyDisk, MemoryDisk};
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, at, cluster_on, fill, small};

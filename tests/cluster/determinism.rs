@@ -1,9 +1,8 @@
 //! The same seed and the same commands give the same run, event by event (DET-1).
 
 use kvsim::api::Error;
-use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::storage::directory::LockedDir;
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Backing, Cluster, LockedDir};
+use kvsim::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{cluster_on, small};

@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use kvsim::api::{DiskCorruption, DiskFault, Error, FaultInjection, OpenReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, DiskFile};
+use kvsim::internals::storage::{FaultyDisk, MemoryDisk, SyncFault};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
@@ -40,7 +40,7 @@ fn full_disk_is_read_only_until_restart() {
         }
         error => panic!("{error}"),
     }
-    cluster.advance(kvsim::internals::types::Time(3_000_000));
+    cluster.advance(Time(3_000_000));
     assert!(cluster.nodes().iter().all(|node| node.state == "read-only"));
     assert_filled(&mut cluster, 10);
     disk.set_room(None);

@@ -6,9 +6,8 @@
 use NemesisOp::{BackUp, Join, Repair, Restart, Together};
 use PlanStep::{Advance, Nemesis};
 use kvsim::api::{DiskCorruption, HealScope, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::{Level, Limits, Time};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Limits, Trap, TrapEffect};
+use kvsim::{Level, SyncPolicy, Time};
 
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;

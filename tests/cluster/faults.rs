@@ -3,11 +3,9 @@
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{DiskFault, Error, Fault, HealScope, RequestOptions};
-use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::internals::protocol::membership::MembershipOptions;
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Cluster, ClusterConfig, MembershipOptions};
+use kvsim::internals::types::Rng;
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{at, cluster_of, fill, small};

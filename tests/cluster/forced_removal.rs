@@ -6,8 +6,8 @@ use std::sync::atomic::AtomicBool;
 
 use kvsim::api::{DiskFault, Error, HealScope, RequestOptions, RingChangeReport};
 use kvsim::cluster::{Trap, TrapEffect};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::types::Rng;
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::*;

@@ -1,9 +1,8 @@
 //! Hinted handoff (HINT-1, HINT-2): how a coordinator stores, delivers and drops hints.
 
-use kvsim::api::{Error, RequestOptions};
+use kvsim::api::{Error, HintCounts, HintOptions, HintOutcome, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::internals::protocol::hints::{HintCounts, HintOptions, HintOutcome};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::{at, cluster_of, small};
 

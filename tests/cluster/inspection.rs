@@ -2,8 +2,8 @@
 
 use kvsim::api::{Explanation, MessageEnd, OpReport, RequestOptions, TracedMessage};
 use kvsim::cluster::Cluster;
-use kvsim::internals::command::{Response, execute, parse, split};
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::command::{Response, execute, parse, statements};
+use kvsim::{Level, Time};
 
 use super::{at, cluster_of, fill, small};
 
@@ -192,7 +192,7 @@ fn coordinator_metrics_sum_to_totals() {
 }
 
 fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
-    let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+    let statement = statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
     match execute(cluster, parse(statement).unwrap().command, &mut |_| Ok(())).unwrap() {
         Response::Explained { explanation, .. } => *explanation,
         other => panic!("{other:?}"),

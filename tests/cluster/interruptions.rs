@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use kvsim::Time;
 use kvsim::api::{Error, RequestOptions};
 use kvsim::cluster::Cluster;
-use kvsim::internals::types::Time;
 
 use super::workload::assert_sound;
 use super::{assert_filled, cluster_of, fill, small};

@@ -3,8 +3,8 @@
 
 use kvsim::api::{Error, HealScope, KillStage};
 use kvsim::cluster::Cluster;
-use kvsim::internals::protocol::election::ELECTION_BOUND;
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::protocol::ELECTION_BOUND;
+use kvsim::{Level, Time};
 
 use super::workload::{Workload, assert_sound, none};
 use super::{assert_filled, cluster_of, fill, small};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvsim::api::RequestOptions;
 use kvsim::cluster::{Cluster, ClusterConfig, Limits};
-use kvsim::internals::command::{Command, CommandError, Milestone, Response, execute, parse, split};
+use kvsim::internals::command::{Command, CommandError, Milestone, Response, execute, parse, statements};
 
 use super::{cluster_of, small};
 use crate::watcher::Watch;
@@ -21,7 +21,7 @@ fn filled(keys: u32, bytes: usize) -> Cluster {
 }
 
 fn command(line: &str) -> Command {
-    parse(split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().command
+    parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().command
 }
 
 /// Runs a command, and returns the percentages that it reports. `on_report` is called after each.

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use kvsim::Time;
 use kvsim::api::RequestOptions;
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::command::response::{LoadProgress, Milestone};
-use kvsim::internals::command::{Command, CommandError, Response, execute, parse, split};
-use kvsim::internals::storage::disk::{FaultyDisk, MemoryDisk};
-use kvsim::internals::types::Time;
+use kvsim::internals::command::{Command, CommandError, LoadProgress, Milestone, Response, execute, parse, statements};
+use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
 
 use super::{cluster_on, small};
 use crate::watcher::Watch;
@@ -24,7 +23,7 @@ fn load(rest: &str, full_at: u64) -> (Cluster, Time, Result<LoadProgress, Comman
     cluster.watch(false);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "first\t1\n".repeat(SEQUENTIAL as usize) + rest).unwrap();
-    let mut command = parse(split::statements(b"load file").unwrap().next().unwrap().unwrap()).unwrap().command;
+    let mut command = parse(statements(b"load file").unwrap().next().unwrap().unwrap()).unwrap().command;
     let Command::Load { path, .. } = &mut command else { panic!("not a load") };
     *path = file.path().into();
 

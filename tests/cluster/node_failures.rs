@@ -2,8 +2,8 @@
 
 use kvsim::api::{Error, HealScope, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Level, Time};
+use kvsim::internals::types::Rng;
+use kvsim::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, fill, small};

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use kvsim::api::{DiskCorruption, Error, OpReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, OperationId, ReplayPoint};
-use kvsim::internals::storage::directory::LockedDir;
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir, OperationId, ReplayPoint};
+use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::types::Rng;
+use kvsim::{Level, SyncPolicy, Time};
 
 use super::workload::{Workload, assert_sound};
 use super::{assert_filled, at, cluster_of, cluster_on, fill, small};

@@ -2,7 +2,7 @@
 
 use kvsim::api::{RequestOptions, RingChangeReport};
 use kvsim::cluster::{Cluster, ClusterConfig};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{assert_filled, at, cluster_of, fill, small};

@@ -1,10 +1,9 @@
 //! Anti-entropy repair, manual and periodic.
 
-use kvsim::api::{DiskFault, Error, HealScope, RequestOptions};
-use kvsim::cluster::ClusterConfig;
-use kvsim::internals::protocol::hints::HintOptions;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Level, Limits, Time};
+use kvsim::api::{DiskFault, Error, HealScope, HintOptions, RequestOptions};
+use kvsim::cluster::{ClusterConfig, Limits};
+use kvsim::internals::types::Rng;
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};

@@ -6,18 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kvsim::internals::NaiveRing;
+use kvsim::cluster::{Disk, Limits};
 use kvsim::internals::node::{Durability, Replica};
-use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::internals::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange, TransferStats};
-use kvsim::internals::storage::cache::CacheLimit;
-use kvsim::internals::storage::disk::{Disk, MemoryDisk};
-use kvsim::internals::storage::log::{LogOptions, SyncPolicy};
-use kvsim::internals::storage::store::StoreOptions;
-use kvsim::internals::topology::{Stage, Topology};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
+use kvsim::internals::protocol::{
+    Change, ChangeOutcome, ChangeStep, Origin, Refusal, Reply, Request, RingChange, SILENCE_TIMEOUT, TransferStats,
+};
+use kvsim::internals::ring::{NaiveRing, Stage, Topology, TopologyRecord};
+use kvsim::internals::storage::{CacheLimit, LogOptions, MemoryDisk, StoreOptions};
+use kvsim::internals::types::{Entry, Rng};
 use kvsim::ring::Member;
+use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {
@@ -563,10 +561,7 @@ fn interrupted_change_resumes_to_completion() {
 #[test]
 fn replies_wait_for_fence_sync() {
     let mut world = World::with_nodes(3, 1);
-    let record = kvsim::internals::topology::TopologyRecord {
-        epoch: kvsim::internals::types::Epoch(world.topology.epoch().0 + 1),
-        ..world.topology.record().clone()
-    };
+    let record = TopologyRecord { epoch: Epoch(world.topology.epoch().0 + 1), ..world.topology.record().clone() };
     world.topology = Arc::new(Topology::new(record));
     let replica = &world.replicas[&NodeId(1)];
     let fence = Request::Fence { topology: Arc::clone(&world.topology) };
@@ -759,12 +754,9 @@ fn repair_waits_once_for_dead_node() {
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Confirm { .. })));
     let began = world.now;
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
-    repair.configure(
-        kvsim::internals::protocol::ring_change::SILENCE_TIMEOUT,
-        kvsim::internals::types::Limits { streams: 1, ..kvsim::internals::types::Limits::DEFAULT },
-    );
+    repair.configure(SILENCE_TIMEOUT, Limits { streams: 1, ..Limits::DEFAULT });
     world.drive(repair, |_, _| {});
-    assert_eq!(world.now.since(began).0 / kvsim::internals::protocol::ring_change::SILENCE_TIMEOUT.0, 1);
+    assert_eq!(world.now.since(began).0 / SILENCE_TIMEOUT.0, 1);
 }
 
 #[test]

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::protocol::election::ELECTION_BOUND;
-use kvsim::internals::protocol::membership::MembershipOptions;
-use kvsim::internals::types::Time;
-use kvsim::internals::types::rng::Rng;
+use kvsim::Time;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, MembershipOptions};
+use kvsim::internals::protocol::ELECTION_BOUND;
+use kvsim::internals::types::Rng;
 
 use super::{cluster_of, small};
 

@@ -6,9 +6,9 @@ use kvsim::api::{
     Backend, Condition, ErrorCode, KeyAction, KeyChange, KeyRequest, KeyWrite, RequestOptions, Simulator, Transaction,
 };
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Key, Time};
+use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::types::Rng;
+use kvsim::{Key, Time};
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};

@@ -2,7 +2,7 @@
 
 use kvsim::api::{HealScope, KillStage, RequestOptions};
 use kvsim::cluster::{ClusterConfig, Trap, TrapEffect};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, small};

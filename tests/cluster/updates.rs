@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use kvsim::Time;
 use kvsim::api::{Backend, Condition, Error, KeyAction, KeyChange, KeyRequest, OpReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::types::Time;
+use kvsim::internals::storage::MemoryDisk;
 
 use super::workload::assert_sound;
 use super::{cluster_of, cluster_on, small};

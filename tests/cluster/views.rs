@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::Time;
 use kvsim::api::{HealScope, MembersReport};
-use kvsim::cluster::Cluster;
-use kvsim::internals::EVENT_KINDS;
-use kvsim::internals::protocol::election::ELECTION_BOUND;
-use kvsim::internals::protocol::membership::MembershipOptions;
-use kvsim::internals::types::Time;
+use kvsim::cluster::{Cluster, MembershipOptions};
+use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::protocol::ELECTION_BOUND;
 
 use super::workload::assert_sound;
 use super::{cluster_of, small};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use kvsim::api::{Error, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
-use kvsim::internals::types::Level;
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
+use kvsim::internals::types::Rng;
+use kvsim::{Level, Time};
 
 /// Clients at work on one cluster.
 pub(crate) struct Workload {
@@ -70,7 +70,7 @@ impl Workload {
             }
             if !cluster.step() {
                 // Nothing is in flight, as on a ring without nodes: time goes on all the same.
-                cluster.advance(kvsim::internals::types::Time::MILLISECOND);
+                cluster.advance(Time::MILLISECOND);
             }
         }
         false
@@ -85,7 +85,7 @@ impl Workload {
                 return;
             }
             if !cluster.step() {
-                cluster.advance(kvsim::internals::types::Time::MILLISECOND);
+                cluster.advance(Time::MILLISECOND);
             }
         }
         panic!("{more} answers take too long: {:?}", self.answers);
@@ -97,13 +97,13 @@ impl Workload {
             assert!(cluster.step(), "clients wait for nothing");
             self.collect(cluster);
         }
-        cluster.advance(kvsim::internals::types::Time(3_000_000));
+        cluster.advance(Time(3_000_000));
     }
 
     /// What the history of the quorum keys says, and the surprises.
     pub(crate) fn judge(&self) {
         assert_eq!(self.surprises, Vec::<String>::new());
-        let violations: Vec<String> = zones::check(&self.history).iter().map(ToString::to_string).collect();
+        let violations: Vec<String> = check_zones(&self.history).iter().map(ToString::to_string).collect();
         assert_eq!(violations, Vec::<String>::new());
     }
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use kvsim::internals::storage::directory::{ClockKind, Directory, Manifest};
+use kvsim::internals::storage::{ClockKind, Directory, Manifest};
 use kvsim::{Error, KeyValueStore, SyncPolicy};
 
 fn open(path: &Path) -> KeyValueStore {

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use kvsim::KeyValueStore;
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::Rng;
 
 use crate::cities::cities;
 

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
+use kvsim::internals::types::Rng;
 
 const THREADS: u64 = 16;
 /// Keys that all threads read and write; their histories are checked.
@@ -249,7 +249,7 @@ impl Scenario {
             let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
             history.seen.push(observe(ticks, key, read));
         }
-        let violations = zones::check(&history.seen);
+        let violations = check_zones(&history.seen);
         assert!(violations.is_empty(), "{violations:#?}");
         println!("{} observations are linearizable", history.seen.len());
         for (name, value) in &history.own {

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use kvsim::internals::protocol::agent;
-use kvsim::internals::protocol::envelope::{Body, OperationId, RequestId, TaskId};
-use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::internals::protocol::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
-use kvsim::internals::topology::Topology;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RunId, Time, Token, TokenRange, Version};
+use kvsim::cluster::OperationId;
+use kvsim::internals::protocol::{
+    AgentMessage, Body, Envelope, Frame, FrameError, Frames, Origin, PeerAddr, PeerList, Refusal, Reply, Request,
+    RequestId, TaskId, WIRE_VERSION,
+};
+use kvsim::internals::ring::Topology;
+use kvsim::internals::types::{Entry, RunId};
+use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;
@@ -55,7 +57,7 @@ fn read(bytes: &[u8]) -> Vec<Vec<u8>> {
 
 fn sealed(kind: u8, content: &[u8]) -> Vec<u8> {
     let length = (content.len() as u32).to_le_bytes();
-    let bytes = [b"KVW".as_slice(), &[VERSION, kind], &length, content].concat();
+    let bytes = [b"KVW".as_slice(), &[WIRE_VERSION, kind], &length, content].concat();
     [&bytes[..], &xxh3_64(&bytes).to_le_bytes()].concat()
 }
 
@@ -107,7 +109,7 @@ fn body(supply: &mut Supply<'_>) -> Body {
             more: supply.flag(),
             floors: Vec::new(),
         })),
-        4 => Body::Agent(agent::AgentMessage::Gossip { bytes: supply.chunk().into(), leader: None }),
+        4 => Body::Agent(AgentMessage::Gossip { bytes: supply.chunk().into(), leader: None }),
         _ => Body::Answer(Err(match topology(supply) {
             Some(topology) => Refusal::Stale { topology: Arc::new(topology) },
             None => Refusal::Behind { epoch },

@@ -3,7 +3,11 @@
 use std::str;
 
 use kvsim::api::latency::{Latency, MAX_LATENCY, Rng};
-use kvsim::internals::command::{ParsedCommand, UsageError, escape, latency, parse, split, units};
+use kvsim::internals::command::{
+    MAX_DURATION, MAX_OFFSET, ParsedCommand, Statement, UsageError, Word, is_open, parse, parse_duration, parse_factor,
+    parse_latency, parse_mix, parse_offset, parse_percent, parse_sides, parse_size, statements,
+};
+use kvsim::internals::types::{escaped, escaped_word, is_unsafe};
 
 /// A line is refused with E401 or read; reading it again gives the same. So it is with each figure, which is within
 /// its limits.
@@ -16,17 +20,17 @@ pub fn judge(bytes: &[u8]) {
 }
 
 fn line(bytes: &[u8]) {
-    let all = match split::statements(bytes) {
+    let all = match statements(bytes) {
         Ok(all) => all,
         Err(error) => return is_usage(&error),
     };
-    assert!(!split::is_open(bytes), "it was cut, so no quote is open");
+    assert!(!is_open(bytes), "it was cut, so no quote is open");
     for statement in all {
         let statement = statement.expect("statements are checked before the first is given");
         let read = shown(parse(statement.clone()));
         assert_eq!(read, shown(parse(statement.clone())), "the same words, another command");
         if let Some(typed) = typed(&statement) {
-            let mut again = split::statements(typed.as_bytes()).expect("words that were escaped");
+            let mut again = statements(typed.as_bytes()).expect("words that were escaped");
             let again = again.next().expect("a statement").expect("words that were escaped");
             assert_eq!(read, shown(parse(again)), "typed again: {typed}");
         }
@@ -48,27 +52,27 @@ fn is_usage(error: &UsageError) {
     let told = error.to_string();
     assert!(told.starts_with("KV-E401 "), "{told}");
     // Whoever prints it escapes it again: a line end would be one there.
-    assert!(!told.chars().any(|c| escape::is_unsafe(c) && !c.is_whitespace()), "{told:?}");
+    assert!(!told.chars().any(|c| is_unsafe(c) && !c.is_whitespace()), "{told:?}");
 }
 
 /// The statement as `back` shows it; nothing where an unquoted word has to be shown in another way than it was typed.
-fn typed(statement: &split::Statement) -> Option<String> {
-    let word = |word: &split::Word| match word.quoted {
-        true => Some(escape::word(&word.bytes)),
-        false => Some(escape::escaped(&word.bytes)).filter(|shown| shown.as_bytes() == word.bytes),
+fn typed(statement: &Statement) -> Option<String> {
+    let word = |word: &Word| match word.quoted {
+        true => Some(escaped_word(&word.bytes)),
+        false => Some(escaped(&word.bytes)).filter(|shown| shown.as_bytes() == word.bytes),
     };
     let words: Option<Vec<String>> = statement.words.iter().map(word).collect();
     words.map(|words| words.join(" "))
 }
 
 fn figures(text: &str) {
-    assert!(units::duration(text).is_none_or(|read| read <= units::MAX_DURATION));
-    assert!(units::offset(text).is_none_or(|read| read.unsigned_abs() <= units::MAX_OFFSET.0));
-    assert!(units::mix(text).is_none_or(|part| (0.0..=1.0).contains(&part)));
-    assert!(units::percent(text).is_none_or(|percent| (0.0..=100.0).contains(&percent)));
-    assert!(units::factor(text).is_none_or(|factor| (1.0..=10_000.0).contains(&factor)));
-    assert_eq!(units::size(text), units::size(text));
-    if let Some((sides, is_one_way)) = units::sides(text) {
+    assert!(parse_duration(text).is_none_or(|read| read <= MAX_DURATION));
+    assert!(parse_offset(text).is_none_or(|read| read.unsigned_abs() <= MAX_OFFSET.0));
+    assert!(parse_mix(text).is_none_or(|part| (0.0..=1.0).contains(&part)));
+    assert!(parse_percent(text).is_none_or(|percent| (0.0..=100.0).contains(&percent)));
+    assert!(parse_factor(text).is_none_or(|factor| (1.0..=10_000.0).contains(&factor)));
+    assert_eq!(parse_size(text), parse_size(text));
+    if let Some((sides, is_one_way)) = parse_sides(text) {
         assert!(!sides.is_empty() && (sides.len() == 2 || !is_one_way));
         assert!(sides.iter().all(|side| !side.is_empty() && side.iter().all(|name| !name.is_empty())));
     }
@@ -84,7 +88,7 @@ fn described(text: &str) {
             assert!((1..=text.chars().count() + 1).contains(&wrong.at), "place {} of {text:?}", wrong.at);
             // A file is for the file system to judge.
             if !text.starts_with("file:") {
-                let told = latency::read(text).expect_err("the same description").to_string();
+                let told = parse_latency(text).expect_err("the same description").to_string();
                 assert!(told.starts_with("KV-E401 "), "{told}");
             }
             return;

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use kvsim::SyncPolicy;
-use kvsim::internals::storage::StorageError;
-use kvsim::internals::storage::cache::CacheLimit;
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use kvsim::internals::storage::record::{self, FRAME_BYTES, HEADER_BYTES, LostData, Record, RecordBody, SegmentHeader};
-use kvsim::internals::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::api::StorageError;
+use kvsim::internals::storage::{
+    CacheLimit, FRAME_BYTES, HEADER_BYTES, Log, LogIdentity, LogOptions, LogRecovery, LostData, MemoryDisk, PutResult,
+    Record, RecordBody, SegmentHeader, Store, StoreOptions, decode_record, encode_record, record_seed,
+};
+use kvsim::internals::types::Entry;
+use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::supply::{Supply, damaged};
@@ -43,11 +42,11 @@ pub fn judge_one(bytes: &[u8]) {
     assert!(SegmentHeader::decode(&changed).is_err() || changed[..HEADER_BYTES] == written);
     let written = forged(&mut supply);
     let one = &written[HEADER_BYTES..];
-    let seed = record::seed(UID, 1);
+    let seed = record_seed(UID, 1);
     let changed = damaged(one, &mut supply);
-    if let Ok((read, length)) = record::decode(&changed, seed) {
+    if let Ok((read, length)) = decode_record(&changed, seed) {
         let mut again = Vec::new();
-        record::encode(&mut again, seed, read.sequence, read.synced, read.epoch, &read.body);
+        encode_record(&mut again, seed, read.sequence, read.synced, read.epoch, &read.body);
         assert_eq!(again, changed[..length], "there is one encoding of each record");
     }
 }
@@ -176,14 +175,14 @@ fn header(supply: &mut Supply<'_>) -> SegmentHeader {
 /// A segment of records that nobody wrote, with right checksums.
 fn forged(supply: &mut Supply<'_>) -> Vec<u8> {
     let mut bytes = header(supply).encode().to_vec();
-    let (seed, mut next) = (record::seed(UID, 1), 1);
+    let (seed, mut next) = (record_seed(UID, 1), 1);
     while !supply.is_empty() && bytes.len() < 1 << 16 {
         let start = bytes.len();
         let kind = supply.below(12) as u8;
         let sequence = if supply.byte() < 240 { next } else { supply.number() };
         let (synced, epoch) = (supply.number(), Epoch(supply.number()));
         let body = RecordBody::Topology { encoded: supply.chunk().to_vec() };
-        record::encode(&mut bytes, seed, sequence, synced, epoch, &body);
+        encode_record(&mut bytes, seed, sequence, synced, epoch, &body);
         let forged = &mut bytes[start..];
         forged[FRAME_BYTES - 1] = kind;
         let checksum = xxh3_64_with_seed(&forged[8..], seed);

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use kvsim::Level;
-use kvsim::internals::protocol::election::{AcceptedTopology, HardState};
-use kvsim::internals::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
-use kvsim::internals::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Epoch, MAX_COPIES, NodeId, Time, Token, Version};
+use kvsim::cluster::MembershipOptions;
+use kvsim::internals::protocol::{AcceptedTopology, HardState, MAX_MESSAGE_BYTES, Membership, MembershipOutbox};
+use kvsim::internals::ring::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
+use kvsim::internals::types::{MAX_COPIES, Rng};
 use kvsim::ring::Member;
+use kvsim::{Epoch, Level, NodeId, Time, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use kvsim::SyncPolicy;
 use kvsim::cluster::ClusterConfig;
-use kvsim::internals::shell::{self, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus};
+use kvsim::internals::shell::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, run_into};
 use kvsim::internals::types::MAX_COPIES;
 use serde_json::Value;
 
@@ -66,7 +66,7 @@ fn runs(script: &str, options: &SessionOptions) {
 fn ran(options: &SessionOptions) -> (String, String) {
     let (results, asides) = (Written::default(), Written::default());
     let output = Printer::to(options.format, Box::new(results.clone()), Box::new(asides.clone()));
-    match shell::run_into(options, output) {
+    match run_into(options, output) {
         Ok(ending) => assert_ne!(ending, SessionStatus::Interrupted),
         // A disk that the script has filled or broken cannot be synced at the end.
         Err(error) => {

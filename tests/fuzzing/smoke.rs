@@ -4,6 +4,7 @@
 
 #![cfg(feature = "cli")]
 
+use kvsim::internals::command::SPECS;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -23,7 +24,7 @@ fn bytes(most: usize) -> impl Strategy<Value = Vec<u8>> {
 /// A line of words, figures and marks that mean something, and of some that do not.
 fn line() -> impl Strategy<Value = String> {
     let word = prop_oneof![
-        6 => (0..kvsim::internals::command::grammar::SPECS.len()).prop_map(|at| kvsim::internals::command::grammar::SPECS[at].name.to_owned()),
+        6 => (0..SPECS.len()).prop_map(|at| SPECS[at].name.to_owned()),
         6 => "-{0,2}(ttl|via|consistency|weight|data|yes|force|node|kind|at|for|mix|as|q|power-loss|tokens)=?",
         8 => "[0-9]{0,3}[.]?[0-9]{1,21}(us|ms|s|m|h|d|x|X|%|KiB|gib|/[0-9]{1,3})?",
         4 => "(const|uniform|exp|pareto|mix|file):[0-9.,%+]{0,8}((const|exp):[0-9.]{1,4})?",

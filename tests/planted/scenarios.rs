@@ -3,10 +3,9 @@
 //!
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
-use kvsim::SyncPolicy;
 use kvsim::api::{DiskFault, HealScope, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, SyncPolicy, Time};
 
 use crate::watcher::Watch;
 

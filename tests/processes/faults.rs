@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::internals::history::zones::{self, Anomaly, HistoryAction, HistoryEntry};
-use kvsim::internals::types::rng::{Rng, RngStreams};
+use kvsim::internals::history::{Anomaly, HistoryAction, HistoryEntry, check_zones};
+use kvsim::internals::types::{Rng, RngStreams};
 
 use super::load::Over;
 use super::transactions::HotKeys;
@@ -69,7 +69,7 @@ fn history_is_linearizable_under_random_faults() {
     let answered = calls.iter().filter(|call| call.ending == Ending::Answered).count();
     println!("{} operations, {answered} of them answered; {:?}", calls.len(), faults.counts);
     let observations: Vec<_> = calls.iter().filter_map(Call::observation).collect();
-    let violations = zones::check(&observations);
+    let violations = check_zones(&observations);
     for violation in &violations {
         println!("\n{violation}");
         let mut on_key: Vec<&Call> = calls.iter().filter(|call| call.key == key_of(violation)).collect();

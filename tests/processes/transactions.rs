@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
 use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
-use kvsim::internals::types::rng::Rng;
+use kvsim::internals::types::Rng;
 use serde_json::{Value as Json, json};
 
 use super::load::Over;

@@ -1,6 +1,6 @@
 //! Histories of client calls, and their linearizability check.
 
-use kvsim::internals::history::zones::{self, HistoryAction, HistoryEntry};
+use kvsim::internals::history::{HistoryAction, HistoryEntry, check_zones};
 
 /// One call on one key, from `start` to `finish`.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub(crate) fn is_linearizable(calls: &[Call]) -> bool {
 
 fn some_choice_is_legal(history: &mut [HistoryEntry<usize>], unsure: &[usize], removals: &[u64]) -> bool {
     let Some((first, rest)) = unsure.split_first() else {
-        return zones::check(history).is_empty();
+        return check_zones(history).is_empty();
     };
     [None].into_iter().chain(removals.iter().copied().map(Some)).any(|nothing| {
         history[*first].action = HistoryAction::Read(nothing);

@@ -3,18 +3,17 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::internals::embedded::inline::InlineDriver;
+use kvsim::internals::embedded::InlineDriver;
 use kvsim::internals::node::Replica;
-use kvsim::internals::protocol::message::{Origin, Refusal, Request};
-use kvsim::internals::protocol::operation::Outcome;
-use kvsim::internals::storage::cache::CacheLimit;
-use kvsim::internals::storage::disk::{Disk, MemoryDisk};
-use kvsim::internals::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::internals::storage::record::{Record, RecordBody};
-use kvsim::internals::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
-use kvsim::internals::topology::{Topology, TopologyRecord};
-use kvsim::internals::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
+use kvsim::internals::protocol::{Origin, Outcome, Refusal, Request};
+use kvsim::internals::ring::{Topology, TopologyRecord};
+use kvsim::internals::storage::{
+    CacheLimit, Disk, Log, LogIdentity, LogOptions, MemoryDisk, PutResult, Record, RecordBody, Store, StoreOptions,
+    StoreRefusal,
+};
+use kvsim::internals::types::Entry;
 use kvsim::ring::Member;
+use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, TokenRange, Value, Version};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 

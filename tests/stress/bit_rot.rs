@@ -6,11 +6,10 @@
 
 use std::sync::Arc;
 
-use kvsim::SyncPolicy;
 use kvsim::api::{OpenReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::storage::disk::{Disk, MemoryDisk};
-use kvsim::internals::types::{Level, Time};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk};
+use kvsim::internals::storage::MemoryDisk;
+use kvsim::{Level, SyncPolicy, Time};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 

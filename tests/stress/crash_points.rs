@@ -6,14 +6,14 @@
 
 use std::sync::Arc;
 
-use kvsim::SyncPolicy;
-use kvsim::internals::storage::StorageError;
-use kvsim::internals::storage::cache::CacheLimit;
-use kvsim::internals::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
-use kvsim::internals::storage::record::{HEADER_BYTES, Record};
-use kvsim::internals::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Time, Token, TokenRange, Version};
+use kvsim::api::StorageError;
+use kvsim::cluster::Disk;
+use kvsim::internals::storage::{
+    CacheLimit, FaultyDisk, HEADER_BYTES, Location, Log, LogIdentity, LogOptions, LogPosition, MemoryDisk, PutResult,
+    Record, RecoveredState, Store, StoreOptions, StoreRefusal,
+};
+use kvsim::internals::types::{Entry, RangeFloor};
+use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
 
 use crate::Row;
 use crate::crash_harness::{Points, Remains, everywhere};

@@ -6,13 +6,12 @@
 
 use std::sync::Arc;
 
-use kvsim::SyncPolicy;
-use kvsim::internals::storage::StorageError;
-use kvsim::internals::storage::disk::MemoryDisk;
-use kvsim::internals::storage::log::{Location, Log, LogIdentity, LogOptions};
-use kvsim::internals::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
-use kvsim::internals::types::rng::Rng;
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::api::StorageError;
+use kvsim::internals::storage::{
+    HEADER_BYTES, Location, Log, LogIdentity, LogOptions, MemoryDisk, Record, RecordBody, SegmentHeader,
+};
+use kvsim::internals::types::{Entry, Rng};
+use kvsim::{Epoch, Key, NodeId, SyncPolicy, Time, Token, TokenRange, Version};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 

@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
-use kvsim::SyncPolicy;
 use kvsim::api::{OpReport, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, OperationId};
-use kvsim::internals::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use kvsim::internals::types::Time;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk, OperationId};
+use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
+use kvsim::{SyncPolicy, Time};
 
 use crate::crash_harness::{Points, Remains, everywhere};
 use crate::{Row, is_hour};

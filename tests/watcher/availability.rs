@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 
 use kvsim::api::latency::Latency;
 use kvsim::api::{DiskFault, Fault};
+use kvsim::internals::cluster::{Finding, WorldView, asked, shown};
 use kvsim::internals::node::ClientAnswer;
-use kvsim::internals::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
-use kvsim::internals::rig::{Finding, WorldView, asked, shown};
-use kvsim::internals::types::{Epoch, NodeId, Replicas, Time};
+use kvsim::internals::protocol::{MAX_NEW_VERSIONS, Outcome};
+use kvsim::{Epoch, NodeId, Replicas, Time};
 
 use super::Watcher;
 use super::probes::Probe;

@@ -9,12 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvsim::api::latency::Latency;
-use kvsim::internals::protocol::agent::ChangeId;
-use kvsim::internals::protocol::envelope::{Envelope, RequestId};
-use kvsim::internals::protocol::message::{Refusal, Reply};
-use kvsim::internals::protocol::ring_change::{ChangeOutcome, RESEND_AFTER};
-use kvsim::internals::rig::{Finding, WorldView};
-use kvsim::internals::types::{Epoch, NodeId, Time};
+use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::protocol::{ChangeId, ChangeOutcome, Envelope, RESEND_AFTER, Refusal, Reply, RequestId};
+use kvsim::{Epoch, NodeId, Time};
 
 use super::Watcher;
 use super::availability::Impairment;

@@ -1,14 +1,11 @@
 //! ELECT, MEM and RING-7, event by event: elections, gossip and topologies.
 
-use kvsim::internals::protocol::agent::{Agent, AgentMessage};
-use kvsim::internals::protocol::election::ElectionMessage;
-use kvsim::internals::protocol::envelope::Envelope;
-use kvsim::internals::protocol::membership::MemberView;
-use kvsim::internals::rig::{
+use kvsim::internals::cluster::{
     Finding, GroundTruth, MemberBelief, WorldView, believed, check_elected, is_removed, promises_in_memory,
 };
-use kvsim::internals::topology::Topology;
-use kvsim::internals::types::{Epoch, NodeId, Time};
+use kvsim::internals::protocol::{Agent, AgentMessage, ElectionMessage, Envelope, MemberView};
+use kvsim::internals::ring::Topology;
+use kvsim::{Epoch, NodeId, Time};
 
 use super::Watcher;
 use super::disks::promises_on_disk;

@@ -10,11 +10,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kvsim::internals::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim::internals::protocol::message::{Refusal, Reply};
-use kvsim::internals::rig::{Finding, Observer, WorldView, shown, shown_version};
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::types::{Epoch, Key, Level, NodeId, Time, Version};
+use kvsim::internals::cluster::{Finding, Observer, WorldView, shown, shown_version};
+use kvsim::internals::protocol::{Body, Envelope, Refusal, Reply, RequestId};
+use kvsim::{Epoch, Key, Level, NodeId, SyncPolicy, Time, Version};
 
 use super::Watcher;
 use super::availability::Impairment;

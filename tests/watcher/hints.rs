@@ -11,11 +11,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::protocol::envelope::{Envelope, RequestId};
-use kvsim::internals::protocol::hints::Hints;
-use kvsim::internals::protocol::message::{Refusal, Reply, Request};
-use kvsim::internals::rig::{Finding, WorldView};
-use kvsim::internals::types::{Epoch, NodeId, Time};
+use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::protocol::{Envelope, Hints, Refusal, Reply, Request, RequestId};
+use kvsim::{Epoch, NodeId, Time};
 
 /// The hints that one process has sent.
 #[derive(Debug, Default)]

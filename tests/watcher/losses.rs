@@ -1,9 +1,8 @@
 //! Notes the faults and commands that may take writes, votes or incarnations, so that no check asks for those.
 
-use kvsim::internals::rig::{Crash, WorldView};
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::topology::Topology;
-use kvsim::internals::types::{NodeId, Time};
+use kvsim::internals::cluster::{Crash, WorldView};
+use kvsim::internals::ring::Topology;
+use kvsim::{NodeId, SyncPolicy, Time};
 
 use super::Watcher;
 

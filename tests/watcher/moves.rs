@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::internals::cluster::{Finding, WorldView};
 use kvsim::internals::node::{ClientAnswer, Replica};
-use kvsim::internals::protocol::message::Request;
-use kvsim::internals::rig::{Finding, WorldView};
-use kvsim::internals::topology::{Stage, Topology};
-use kvsim::internals::types::{Epoch, Key, Level, NodeId, TokenRange, Version};
+use kvsim::internals::protocol::Request;
+use kvsim::internals::ring::{Stage, Topology};
+use kvsim::{Epoch, Key, Level, NodeId, TokenRange, Version};
 
 use super::Watcher;
 use super::disks::durable_versions;

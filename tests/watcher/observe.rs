@@ -1,16 +1,12 @@
 //! Reads the observations of the world, and gives each to the checks that need it.
 
-use kvsim::api::Error;
+use kvsim::api::{Error, ErrorCode, HintOutcome};
+use kvsim::internals::cluster::{Crash, HostProcess, Observation, SimEvent, WorldView};
 use kvsim::internals::node::{ClientAnswer, CommitResult, NodeEvent};
-use kvsim::internals::protocol::agent::AgentEvent;
-use kvsim::internals::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim::internals::protocol::hints::HintOutcome;
-use kvsim::internals::protocol::hlc::is_from_future;
-use kvsim::internals::protocol::membership::MembershipEvent;
-use kvsim::internals::protocol::message::{Reply, Request};
-use kvsim::internals::protocol::operation::Outcome;
-use kvsim::internals::rig::{Crash, HostProcess, Observation, SimEvent, WorldView};
-use kvsim::internals::types::{ErrorCode, Key, NodeId, Version};
+use kvsim::internals::protocol::{
+    AgentEvent, Body, Envelope, MembershipEvent, Outcome, Reply, Request, RequestId, is_from_future,
+};
+use kvsim::{Key, NodeId, Version};
 
 use super::Watcher;
 use super::control_plane::{OPERATOR, StateBefore};

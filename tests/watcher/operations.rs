@@ -17,14 +17,17 @@
 use std::collections::BTreeSet;
 
 use kvsim::api::latency::Latency;
-use kvsim::internals::node::{ClientAnswer, ClientOp};
-use kvsim::internals::protocol::envelope::{Envelope, OperationId, RequestId, TaskId};
-use kvsim::internals::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::internals::protocol::operation::{
-    FailureReason, MissingReplicas, NodeList, Outcome, Unavailable, WIDEN_AFTER,
+use kvsim::cluster::OperationId;
+use kvsim::internals::cluster::{
+    Finding, PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version,
 };
-use kvsim::internals::rig::{Finding, PendingClient, WorldView, is_majority, needed, shortfall, shown, shown_version};
-use kvsim::internals::types::{Entry, Epoch, Level, NodeId, Replicas, Time, Version};
+use kvsim::internals::node::{ClientAnswer, ClientOp};
+use kvsim::internals::protocol::{
+    Envelope, FailureReason, MissingReplicas, NodeList, Origin, Outcome, Refusal, Reply, Request, RequestId, TaskId,
+    Unavailable, WIDEN_AFTER,
+};
+use kvsim::internals::types::Entry;
+use kvsim::{Epoch, Level, NodeId, Replicas, Time, Version};
 
 use super::Watcher;
 

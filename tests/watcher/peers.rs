@@ -11,13 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::protocol::agent::{AgentEvent, AgentMessage, LeaderTask};
-use kvsim::internals::protocol::election::ElectionMessage;
-use kvsim::internals::protocol::envelope::{Body, Envelope};
-use kvsim::internals::protocol::membership::{MemberState, MembershipEvent};
-use kvsim::internals::protocol::witness::LogMark;
-use kvsim::internals::rig::{Finding, WorldView};
-use kvsim::internals::types::{Epoch, NodeId, RunId, Time};
+use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::protocol::{
+    AgentEvent, AgentMessage, Body, ElectionMessage, Envelope, LeaderTask, LogMark, MemberState, MembershipEvent,
+};
+use kvsim::internals::types::RunId;
+use kvsim::{Epoch, NodeId, Time};
 
 use super::votes::{minority, voter_sets};
 

@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
+use kvsim::api::HintOutcome;
 use kvsim::cluster::{Trap, TrapEffect};
-use kvsim::internals::named_enum;
-use kvsim::internals::protocol::hints::HintOutcome;
-use kvsim::internals::protocol::message::Refusal;
-use kvsim::internals::rig::WorldView;
-use kvsim::internals::topology::Stage;
-use kvsim::internals::types::{Key, NodeId, Version};
+use kvsim::internals::cluster::WorldView;
+use kvsim::internals::protocol::Refusal;
+use kvsim::internals::ring::Stage;
+use kvsim::internals::types::named_enum;
+use kvsim::{Key, NodeId, Version};
 
 use super::Watcher;
 use super::convergence::stale_replica;

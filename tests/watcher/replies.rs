@@ -14,10 +14,10 @@
 //! [`durability`](super::durability) checks the versions that `Stored`, `Absorbed` and `Done` confirm,
 //! and [`transfers`](super::transfers) the content of the replies to a leader.
 
-use kvsim::internals::protocol::envelope::{Envelope, RequestId};
-use kvsim::internals::protocol::message::{Refusal, Reply, Request};
-use kvsim::internals::rig::{Finding, WorldView, shown, shown_version};
-use kvsim::internals::types::{Epoch, ErrorCode, Key, NodeId, TokenRange, Version};
+use kvsim::api::ErrorCode;
+use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
+use kvsim::{Epoch, Key, NodeId, TokenRange, Version};
 
 use super::Watcher;
 use super::disks::epoch_on_disk;

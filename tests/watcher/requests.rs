@@ -18,10 +18,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::protocol::envelope::{Envelope, RequestId};
-use kvsim::internals::protocol::message::Request;
-use kvsim::internals::rig::{Finding, WorldView, shown, shown_version};
-use kvsim::internals::types::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
+use kvsim::internals::cluster::{Finding, WorldView, shown, shown_version};
+use kvsim::internals::protocol::{Envelope, Request, RequestId};
+use kvsim::{Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 use super::Watcher;
 use super::values::replica_at_epoch;

@@ -6,7 +6,7 @@ pub mod gossip;
 pub mod moves;
 pub mod values;
 
-use kvsim::internals::types::{Epoch, Key, Level, NodeId, Version};
+use kvsim::{Epoch, Key, Level, NodeId, Version};
 
 /// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
 #[derive(Clone, Copy, Debug)]

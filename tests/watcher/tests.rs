@@ -8,17 +8,16 @@ mod preconditions;
 use std::sync::Arc;
 
 use kvsim::api::RequestOptions;
-use kvsim::cluster::{Backing, ClusterConfig};
+use kvsim::cluster::{Backing, ClusterConfig, Disk};
+use kvsim::internals::cluster::{AckHistory, UnsyncedLoss};
 use kvsim::internals::node::Durability;
-use kvsim::internals::protocol::agent::AgentMessage;
-use kvsim::internals::protocol::election::{ELECTION_BOUND, ElectionMessage, TopologyOrder};
-use kvsim::internals::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim::internals::protocol::message::{Origin, Request};
-use kvsim::internals::rig::{AckHistory, UnsyncedLoss};
-use kvsim::internals::storage::disk::{Disk, MemoryDisk};
-use kvsim::internals::storage::log::SyncPolicy;
-use kvsim::internals::topology::{Stage, Topology};
-use kvsim::internals::types::{Entry, Level, RunId, TokenRange};
+use kvsim::internals::protocol::{
+    AgentMessage, Body, ELECTION_BOUND, ElectionMessage, Envelope, Origin, Request, RequestId, TopologyOrder,
+};
+use kvsim::internals::ring::{Stage, Topology};
+use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::types::{Entry, RunId};
+use kvsim::{Level, SyncPolicy, TokenRange};
 
 use super::rules::QuorumClaim;
 use super::*;

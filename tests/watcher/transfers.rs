@@ -12,10 +12,10 @@
 //! Caveat: the floors of a recovering replica prove less, and an `Absorb` with floors may drop entries. So `Missing` and
 //! `Absorbed` are not checked then.
 
-use kvsim::internals::protocol::envelope::{Envelope, RequestId};
-use kvsim::internals::protocol::message::{Refusal, Reply, Request};
-use kvsim::internals::rig::{Finding, WorldView, shown};
-use kvsim::internals::types::{Entry, Key, NodeId, Version};
+use kvsim::internals::cluster::{Finding, WorldView, shown};
+use kvsim::internals::protocol::{Envelope, Refusal, Reply, Request, RequestId};
+use kvsim::internals::types::Entry;
+use kvsim::{Key, NodeId, Version};
 
 use super::Watcher;
 

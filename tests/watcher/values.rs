@@ -1,12 +1,11 @@
 //! Feeds the [`VersionChecker`] with the answers to clients and the versions on replicas, and checks each entry that a
 //! node sends (KV-4).
 
+use kvsim::internals::cluster::{Finding, Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
 use kvsim::internals::node::{ClientAnswer, Replica};
-use kvsim::internals::protocol::envelope::{Body, Envelope, RequestId};
-use kvsim::internals::protocol::hlc::is_from_future;
-use kvsim::internals::protocol::message::{Reply, Request};
-use kvsim::internals::rig::{Finding, Observer, UNWRITTEN_ENTRY, WRITTEN_ENTRY, WorldView, asked, shown};
-use kvsim::internals::types::{Entry, Epoch, Key, NodeId, RangeFloor, Replicas, Version};
+use kvsim::internals::protocol::{Body, Envelope, Reply, Request, RequestId, is_from_future};
+use kvsim::internals::types::{Entry, RangeFloor};
+use kvsim::{Epoch, Key, NodeId, Replicas, Version};
 
 use super::Watcher;
 use super::rules::QuorumClaim;

@@ -21,11 +21,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kvsim::internals::protocol::election::{Election, ElectionMessage, TopologyOrder};
-use kvsim::internals::protocol::envelope::Envelope;
-use kvsim::internals::rig::{Finding, WorldView};
-use kvsim::internals::topology::TopologyRecord;
-use kvsim::internals::types::{Epoch, NodeId, Time};
+use kvsim::internals::cluster::{Finding, WorldView};
+use kvsim::internals::protocol::{Election, ElectionMessage, Envelope, TopologyOrder};
+use kvsim::internals::ring::TopologyRecord;
+use kvsim::{Epoch, NodeId, Time};
 
 use super::Watcher;
 use super::disks::promises_on_disk;

@@ -7,11 +7,10 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use kvsim::internals::storage::cache::{Cache, CacheIndex, CacheLimit};
-use kvsim::internals::storage::key_map::KeyMap;
-use kvsim::internals::types::{ByToken, Value, Version};
+use kvsim::internals::storage::{Cache, CacheIndex, CacheLimit, KeyMap};
+use kvsim::internals::types::ByToken;
 use kvsim::ring::{Member, Ring};
-use kvsim::{Key, NodeId};
+use kvsim::{Key, NodeId, Value, Version};
 
 use crate::data::{key, scatter, value};
 use crate::table::{Plan, median, print_head, print_row, rate};

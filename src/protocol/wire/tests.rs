@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::content::FrameContent;
+use super::content::{FrameContent, MAX_ADDRESS_BYTES};
 use super::*;
 use crate::protocol::agent;
 use crate::protocol::election;

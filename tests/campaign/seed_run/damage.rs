@@ -8,11 +8,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use kvsim::Level;
 use kvsim::api::{Error, RequestOptions};
-use kvsim::cluster::{Backing, Cluster, ClusterConfig};
-use kvsim::internals::rig::{self, Rig};
-use kvsim::internals::storage::disk::Disk;
-use kvsim::internals::types::Level;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk};
+use kvsim::internals::cluster::{self, Rig};
 
 use super::healing::{POLL_INTERVAL, TIMEOUT, shown_value};
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};
@@ -58,7 +57,7 @@ impl SeedRun<'_> {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
             if found.as_deref() != Some(&last_value(key.as_bytes())) {
                 let expected = "its last one, which one damaged log still had";
-                return Ok(Some(rig::violation("KV-1", key, shown_value(found.as_deref()), expected)));
+                return Ok(Some(cluster::violation("KV-1", key, shown_value(found.as_deref()), expected)));
             }
         }
         Ok(cluster.check().violations.into_iter().next())

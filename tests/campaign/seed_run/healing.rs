@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use kvsim::api::{DiskCorruption, Error, Fault, HealScope, LeaderReport, NodeReport, OpReport, RequestOptions};
 use kvsim::cluster::{Cluster, OperationId};
-use kvsim::internals::command::numbers::counted;
+use kvsim::internals::api::RecordedEvent;
+use kvsim::internals::cluster::Rig;
+use kvsim::internals::command::counted;
 use kvsim::internals::node::SWEEP_EVERY;
-use kvsim::internals::rig::{RecordedEvent, Rig};
-use kvsim::internals::types::{Level, Time};
+use kvsim::{Level, Time};
 
 use super::{EarlyEnd, RunResult, SeedRun, an_error, ensure_none, violation};
 use crate::campaign::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, TransactionOp};

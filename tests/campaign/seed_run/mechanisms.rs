@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kvsim::api::RequestOptions;
-use kvsim::internals::rig::Rig;
-use kvsim::internals::types::{Level, Version};
+use kvsim::internals::cluster::Rig;
+use kvsim::{Level, Version};
 
 use super::healing::TIMEOUT;
 use super::{RunResult, SeedRun, an_error, ensure_none, violation};

@@ -1,7 +1,7 @@
 //! Admin commands that overlap, as those of several operators do. Each must get its own result (MOVE-5).
 
 use kvsim::api::{AdminResult, Error};
-use kvsim::internals::rig::{Rig, violation};
+use kvsim::internals::cluster::{Rig, violation};
 
 use super::SeedRun;
 use crate::campaign::plan::NemesisOp;

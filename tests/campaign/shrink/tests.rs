@@ -1,4 +1,4 @@
-use kvsim::internals::types::Time;
+use kvsim::Time;
 
 use super::*;
 use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest};

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
-use kvsim::internals::EVENT_KINDS;
-use kvsim::internals::cli;
-use kvsim::internals::command::grammar::{HelpGroup, SPECS};
-use kvsim::internals::command::wrap::fold;
-use kvsim::internals::protocol::election::ELECTION_BOUND;
-use kvsim::internals::protocol::membership::MembershipOptions;
-use kvsim::internals::types::Time;
+use kvsim::Time;
+use kvsim::cluster::MembershipOptions;
+use kvsim::internals::cli::clap_command;
+use kvsim::internals::cluster::EVENT_KINDS;
+use kvsim::internals::command::{HelpGroup, SPECS, fold};
+use kvsim::internals::protocol::ELECTION_BOUND;
 
 /// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 6] =
@@ -71,7 +70,7 @@ fn bounds() -> String {
 
 /// What the program itself takes, then each of its commands with what is its own.
 fn program() -> String {
-    let program = cli::command();
+    let program = clap_command();
     let own = program.get_arguments().filter(|argument| !argument.is_global_set());
     let mut list: String =
         own.map(|argument| item(0, &format!("kvsim {}", usage(argument)), &about(argument))).collect();
@@ -90,7 +89,7 @@ fn program() -> String {
 
 /// The flags that stand before or after a command alike.
 fn shared_flags() -> String {
-    let program = cli::command();
+    let program = clap_command();
     let shared = program.get_arguments().filter(|argument| argument.is_global_set());
     shared.map(|argument| item(0, &usage(argument), &about(argument))).collect()
 }

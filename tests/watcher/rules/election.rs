@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use kvsim::internals::rig::{Finding, VoterPromises};
-use kvsim::internals::types::{Epoch, NodeId};
+use kvsim::internals::cluster::{Finding, VoterPromises};
+use kvsim::{Epoch, NodeId};
 
 /// All the state in a voter's memory that an election message can change.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::rig::Finding;
-use kvsim::internals::types::{NodeId, Time};
+use kvsim::internals::cluster::Finding;
+use kvsim::{NodeId, Time};
 
 /// Checks gossip, message by message.
 #[derive(Debug, Default)]

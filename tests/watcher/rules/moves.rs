@@ -7,11 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kvsim::internals::NaiveRing;
-use kvsim::internals::rig::{Finding, Holds, shortfall, shown, wrong_step};
-use kvsim::internals::topology::{Stage, TopologyRecord};
-use kvsim::internals::types::{Epoch, Level, NodeId, Replicas, Token, Version};
+use kvsim::internals::cluster::{Finding, Holds, shortfall, shown, wrong_step};
+use kvsim::internals::ring::{NaiveRing, Stage, TopologyRecord};
 use kvsim::ring::Member;
+use kvsim::{Epoch, Level, NodeId, Replicas, Token, Version};
 
 use super::QuorumClaim;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::internals::rig::{Finding, Holds, needed, shortfall, shown, shown_version};
-use kvsim::internals::types::{Level, NodeId, Replicas, Version};
+use kvsim::internals::cluster::{Finding, Holds, needed, shortfall, shown, shown_version};
+use kvsim::{Level, NodeId, Replicas, Version};
 
 use super::QuorumClaim;
 

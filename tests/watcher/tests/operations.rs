@@ -5,9 +5,8 @@ use std::fmt;
 use kvsim::api::HealScope;
 use kvsim::api::latency::Latency;
 use kvsim::internals::node::{ClientAnswer, ClientOp};
-use kvsim::internals::protocol::envelope::TaskId;
-use kvsim::internals::protocol::operation::{FailureReason, MissingReplicas, NodeList, Outcome, Unavailable};
-use kvsim::internals::topology::Need;
+use kvsim::internals::protocol::{FailureReason, MissingReplicas, NodeList, Outcome, TaskId, Unavailable};
+use kvsim::internals::ring::Need;
 
 use super::*;
 

@@ -2,13 +2,11 @@
 
 use kvsim::api::HealScope;
 use kvsim::cluster::{Trap, TrapEffect};
+use kvsim::internals::cluster::{ChangeKind, SimEvent};
 use kvsim::internals::node::NodeEvent;
-use kvsim::internals::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
-use kvsim::internals::protocol::membership::MembershipEvent;
-use kvsim::internals::protocol::message::{Refusal, Reply};
-use kvsim::internals::protocol::ring_change::ChangeOutcome;
-use kvsim::internals::protocol::witness::{LogClaim, LogMark};
-use kvsim::internals::rig::{ChangeKind, SimEvent};
+use kvsim::internals::protocol::{
+    AgentEvent, ChangeId, ChangeOutcome, LeaderTask, LogClaim, LogMark, MembershipEvent, Refusal, Reply,
+};
 use kvsim::internals::types::{RangeDigest, RangeFloor};
 
 use super::*;

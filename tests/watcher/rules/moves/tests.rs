@@ -1,7 +1,7 @@
 //! Each test breaks a rule that the checker must detect.
 
-use kvsim::internals::topology::Topology;
-use kvsim::internals::types::{Key, Time};
+use kvsim::internals::ring::Topology;
+use kvsim::{Key, Time};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Each rule broken once.
 
-use kvsim::internals::types::{Epoch, Key, Time};
+use kvsim::{Epoch, Key, Time};
 
 use super::*;
 
