@@ -13,7 +13,6 @@
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
 //! | `zones` | decides that quickly, if each write has its own value |
-//! | `dependencies` | judges transactions over several keys instead, by cycles of dependencies |
 //! | `register` | the form of a key's operations that these checks work on |
 //!
 //! Caveat: a verdict is about the history alone. A store that passes may still break its promise in another run.
@@ -22,7 +21,6 @@
 //! also on histories that Jepsen recorded.
 
 mod anomalies;
-mod dependencies;
 mod file;
 mod proof;
 mod recorder;
@@ -35,7 +33,6 @@ mod writer;
 pub mod zones;
 
 pub use anomalies::{Anomalies, Outage};
-pub use dependencies::{ObservedTransaction, find_isolation_anomaly};
 pub use file::read;
 pub use recorder::{HistoryRecorder, RecordedHistory, Ticket};
 pub use verdict::{Verdict, Violation, judge};

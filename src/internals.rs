@@ -62,7 +62,7 @@ pub mod embedded {
 #[cfg(feature = "cli")]
 pub mod history {
     pub use crate::history::zones::{Anomaly, HistoryAction, HistoryEntry, check as check_zones};
-    pub use crate::history::{Action, Moment, ObservedTransaction, Operation, Outcome, find_isolation_anomaly, judge};
+    pub use crate::history::{Action, Moment, Operation, Outcome, judge};
 }
 
 pub mod node {

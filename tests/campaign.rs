@@ -10,9 +10,10 @@
 //! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory. After a clear, a wrong clock,
 //! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
 //!
-//! Tests: `tests.rs`, `gate/tests.rs` and `shrink/tests.rs` here; `tests/cli/simulate.rs` for the command;
+//! Tests: `tests.rs` here and in the subfolders; `tests/cli/simulate.rs` for the command;
 //! `tests/planted.rs` shows that the checkers catch planted bugs.
 
+pub mod dependencies;
 pub mod plan;
 pub mod profile;
 pub mod seed_run;

@@ -1,7 +1,7 @@
 //! The clients of the profile `transactions`: transactions, conditional writes and plain requests on a few keys (KV-15).
 //!
 //! There are two sets of keys. Each write of a *register* has a value of its own, and the history must have no
-//! [cycle of dependencies](kvsim::internals::history::find_isolation_anomaly). *Accounts* begin empty, may be overdrawn, and are deleted
+//! [cycle of dependencies](super::dependencies). *Accounts* begin empty, may be overdrawn, and are deleted
 //! when they are empty; every transaction that reads them all must find the sum 0.
 //!
 //! As for [hot keys](super::updates), a condition is the last value that any client has seen, and each period in which the
@@ -14,10 +14,10 @@ use kvsim::api::{
 };
 use kvsim::cluster::{Cluster, OperationId};
 use kvsim::internals::cluster::violation;
-use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
 use kvsim::internals::types::{Rng, parse_integer};
 use kvsim::{Key, Level, Time, Value};
 
+use super::dependencies::{ObservedTransaction, find_isolation_anomaly};
 use super::plan::{PlanOp, PlanRequest, PlanStep, SeedPlan, TransactionOp, number_of, value_of};
 use super::updates::Periods;
 use crate::watcher::Watch;

@@ -9,12 +9,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 
-use kvsim::internals::history::{ObservedTransaction, find_isolation_anomaly};
 use kvsim::internals::types::Rng;
 use serde_json::{Value as Json, json};
 
 use super::load::Over;
 use super::world::{self, Client, Node, SmallDisk, World};
+use crate::campaign::dependencies::{ObservedTransaction, find_isolation_anomaly};
 
 /// Each node is killed in turn, while it coordinates transactions.
 #[test]

@@ -10,8 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::types::named_enum;
-
 /// A transaction that has committed, or may have. A plain get or put is one too. Leave out those that have failed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ObservedTransaction {
@@ -25,18 +23,27 @@ pub struct ObservedTransaction {
     pub end: Option<u64>,
 }
 
-named_enum! {
-    /// The reason why one transaction must come before another.
-    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum Dependency {
-        /// The second has read a value of the first.
-        WriteRead = "write-read",
-        /// The second has replaced a value of the first.
-        WriteWrite = "write-write",
-        /// The second has replaced a value that the first has read.
-        ReadWrite = "read-write",
-        /// The first had its answer before the second began.
-        RealTime = "real time",
+/// The reason why one transaction must come before another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Dependency {
+    /// The second has read a value of the first.
+    WriteRead,
+    /// The second has replaced a value of the first.
+    WriteWrite,
+    /// The second has replaced a value that the first has read.
+    ReadWrite,
+    /// The first had its answer before the second began.
+    RealTime,
+}
+
+impl Dependency {
+    fn name(self) -> &'static str {
+        match self {
+            Dependency::WriteRead => "write-read",
+            Dependency::WriteWrite => "write-write",
+            Dependency::ReadWrite => "read-write",
+            Dependency::RealTime => "real time",
+        }
     }
 }
 
