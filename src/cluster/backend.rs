@@ -147,7 +147,8 @@ impl Inspection for Cluster {
 
     fn status_reports(&mut self) -> Result<Vec<StatusReport>, Error> {
         let nodes = self.node_reports()?;
-        Ok(self.status_of(nodes))
+        let ring = self.world.ring();
+        Ok(nodes.into_iter().map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring)).collect())
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {

@@ -2,9 +2,7 @@
 
 use super::world::World;
 use super::{Cluster, ClusterConfig};
-use crate::api::{
-    CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport, StoredKeys,
-};
+use crate::api::{CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys};
 use crate::types::{Key, NodeId, Time, Value, Version};
 
 impl Cluster {
@@ -125,15 +123,5 @@ impl Cluster {
             ReplicaCopy::of(node, world.store(id).and_then(|store| store.peek(&key).ok()), world.now)
         };
         Ok(world.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
-    }
-
-    /// Returns each member with its share of the ring and its host ID, sorted by label.
-    pub fn status(&self) -> Vec<StatusReport> {
-        self.status_of(self.nodes())
-    }
-
-    pub(super) fn status_of(&self, nodes: Vec<NodeReport>) -> Vec<StatusReport> {
-        let ring = self.world.ring();
-        nodes.into_iter().map(|node| StatusReport::of(self.world.config.host_id(&node.id), node, &ring)).collect()
     }
 }

@@ -416,7 +416,7 @@ fn put_response(
     value: Vec<u8>,
     options: &RequestOptions,
 ) -> PutResponse {
-    PutResponse { value, report, ttl: options.ttl.zip(backend.time()) }
+    PutResponse { value, report, ttl: backend.time().and(options.ttl) }
 }
 
 /// Refuses a weight that gives a node no token, or too many.

@@ -164,8 +164,8 @@ pub struct KeyAccess {
 pub struct PutResponse {
     pub value: Vec<u8>,
     pub report: WriteReport,
-    /// The time to live, if there is one, and the virtual time of the put.
-    pub ttl: Option<(Time, Time)>,
+    /// The time to live, if there is one and it runs in virtual time.
+    pub ttl: Option<Time>,
 }
 
 /// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.

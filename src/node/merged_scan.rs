@@ -136,7 +136,7 @@ mod tests {
     fn listing(table: &BTreeMap<u8, (u64, bool)>) -> Vec<KeyListing> {
         let listed = |(&key, &(time, visible)): (&u8, &(u64, bool))| {
             let version = Version { time: Time(time), ..Version::ZERO };
-            KeyListing { key: Key::new([key]).unwrap(), version, visible, expires: false, has_intent: false }
+            KeyListing { key: Key::new([key]).unwrap(), version, visible, has_intent: false }
         };
         let mut listing: Vec<KeyListing> = table.iter().map(listed).collect();
         listing.sort_by(|one, other| one.key.cmp(&other.key));

@@ -104,17 +104,11 @@ impl LiveClient {
     }
 }
 
-/// Parses one key of a page. A page does not say whether a key expires, and the merge does not need it.
+/// Parses one key of a page.
 fn parse_listing(item: &Json) -> Option<KeyListing> {
     let key = Key::new(bytes(item, "key")?).ok()?;
     let version = parse_version(item["version"].as_str()?)?;
-    Some(KeyListing {
-        key,
-        version,
-        visible: item["value"] == true,
-        expires: false,
-        has_intent: item["intent"] == true,
-    })
+    Some(KeyListing { key, version, visible: item["value"] == true, has_intent: item["intent"] == true })
 }
 
 /// Returns a field of bytes. It is text, or in base64 under another name if the bytes are not UTF-8.
@@ -135,7 +129,7 @@ mod tests {
     fn newest_version_decides_visibility() {
         let listed = |key: &str, time, visible| {
             let version = Version { time: Time(time), ..Version::ZERO };
-            KeyListing { key: Key::new(key).unwrap(), version, visible, expires: false, has_intent: false }
+            KeyListing { key: Key::new(key).unwrap(), version, visible, has_intent: false }
         };
         // Either a or c lists its keys in the wrong order.
         let merged = MergedKeys::of(BTreeMap::from([

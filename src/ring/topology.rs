@@ -156,7 +156,8 @@ pub struct TopologyRecord {
 /// assert_eq!(before.write_plan(token, Level::Quorum).unwrap().current.need, 2);
 /// let next = joining.write_plan(token, Level::Quorum).unwrap().next.unwrap();
 /// assert!(next.replicas.contains(NodeId(3)));
-/// assert_eq!(joining.read_plan(token, Level::Quorum).unwrap().next, None);
+/// let (read, _) = joining.read_and_repair_plans(token, Level::Quorum).unwrap();
+/// assert_eq!(read.next, None);
 /// ```
 #[derive(Debug)]
 pub struct Topology {
@@ -307,11 +308,6 @@ impl Topology {
     /// Plans a write of `token` at `level`.
     pub fn write_plan(&self, token: Token, level: Level) -> Result<WritePlan, NoPlan> {
         self.plan_write(self.sets(token), level)
-    }
-
-    /// Plans a read of `token` at `level`.
-    pub fn read_plan(&self, token: Token, level: Level) -> Result<ReadPlan, NoPlan> {
-        self.plan_read(self.sets(token), level)
     }
 
     /// Plans a read, and the write of its read repair. That write needs a majority whatever the level, so that the next

@@ -130,16 +130,14 @@ pub struct KeyListing {
     pub version: Version,
     /// `true` if it has a value that has not expired.
     pub visible: bool,
-    /// `true` if it has an expiry time.
-    pub expires: bool,
     /// `true` if it has an intent. The other fields then describe the old value, even if the transaction has committed.
     pub has_intent: bool,
 }
 
 impl KeyListing {
     fn of(key: Key, slot: Slot, now: Time) -> KeyListing {
-        let Slot { version, expires, has_intent, .. } = slot;
-        KeyListing { key, version, visible: !slot.is_dead(now), expires: expires.is_some(), has_intent }
+        let Slot { version, has_intent, .. } = slot;
+        KeyListing { key, version, visible: !slot.is_dead(now), has_intent }
     }
 }
 
@@ -275,7 +273,8 @@ impl Store {
         shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
     }
 
-    /// Returns the cached value of `key`, without marking it as used or counting a read. For checkers.
+    /// Returns the cached value of `key`, without marking it as used or counting a read.
+    #[cfg(test)]
     pub fn cached(&self, key: &Key) -> Option<Value> {
         let slot = self.table.lock(key.token()).get(key)?;
         self.cache.peek(key, slot.version, slot.cached)

@@ -222,7 +222,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         (
             "put",
             Response::Put(PutResponse {
-                ttl: Some((Time(1_500_000), Time(412_000))),
+                ttl: Some(Time(1_500_000)),
                 report: WriteReport { newer: Some(version()), ..write(b"apple") },
                 value: b"1".to_vec(),
             }),

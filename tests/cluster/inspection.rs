@@ -1,6 +1,6 @@
 //! Read-only inspection of a cluster: plans, ownership, metrics and `explain` traces.
 
-use kvsim::api::{Explanation, MessageEnd, OpReport, RequestOptions, TracedMessage};
+use kvsim::api::{Explanation, Inspection, MessageEnd, OpReport, RequestOptions, TracedMessage};
 use kvsim::cluster::Cluster;
 use kvsim::internals::command::{Response, execute, parse, statements};
 use kvsim::{Level, Time};
@@ -118,7 +118,7 @@ fn plan_rejects_invalid_changes() {
 fn ownership_sums_to_replica_count() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, 20);
-    let status = cluster.status();
+    let status = cluster.status_reports().unwrap();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
     assert!(status.iter().all(|status| status.node.state == "up" && status.node.log_bytes > 0));
@@ -132,7 +132,7 @@ fn ownership_sums_to_replica_count() {
     let token = ring.tokens.iter().find(|token| token.token == placement.token).unwrap();
     assert_eq!(token.replicas, placement.replicas);
     cluster.kill("node3").unwrap();
-    let status = cluster.status();
+    let status = cluster.status_reports().unwrap();
     assert!(status[2].node.state == "down" && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9);
 }
 

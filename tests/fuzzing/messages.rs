@@ -193,7 +193,7 @@ fn is_planned(topology: &Topology, token: Token) {
             is_met(&plan.current);
             plan.next.iter().for_each(is_met);
         }
-        if let Ok(plan) = topology.read_plan(token, level) {
+        if let Ok((plan, _)) = topology.read_and_repair_plans(token, level) {
             is_met(&plan.current);
             plan.next.iter().for_each(is_met);
             assert!(plan.next.is_none() || topology.stage() == Some(Stage::ReadBoth));

@@ -18,7 +18,7 @@ pub struct Tip {
 /// Returns the tip that goes with the response of a simulated cluster, if there is one.
 pub fn tip(response: &Response) -> Option<Tip> {
     let (subject, text) = match response {
-        Response::Put(PutResponse { ttl: Some((ttl, _)), .. }) => (
+        Response::Put(PutResponse { ttl: Some(ttl), .. }) => (
             "ttl",
             format!("time stands still between commands; advance {} lets the key expire", duration_literal(*ttl)),
         ),

@@ -72,12 +72,6 @@ impl RunningOp {
         self.operation.key()
     }
 
-    /// Returns the level that it began with.
-    #[cfg(feature = "cli")]
-    pub fn level(&self) -> Level {
-        self.state.level
-    }
-
     /// See [`Operation::floor`].
     pub fn floor(&self) -> Version {
         self.operation.floor()

@@ -104,7 +104,8 @@ fn check(topology: &Topology) {
             assert_eq!(planned, wanted, "write at {level:?} of {token:?} in {:?}", topology.record());
 
             let wanted = needs(&reads, level, &table);
-            let plan = topology.read_plan(token, level);
+            let plans = topology.read_and_repair_plans(token, level);
+            let plan = plans.map(|(read, _)| read);
             let majority = |need: &Need| 2 * usize::from(need.need) > need.replicas.len();
             if let (Ok(plan), Ok(wanted)) = (&plan, &wanted) {
                 let is_write_majority = writes.iter().all(|set| 2 * level.need(set.len()) > set.len());
@@ -114,10 +115,9 @@ fn check(topology: &Topology) {
             }
             let planned = plan.map(|plan| [plan.current].into_iter().chain(plan.next).collect());
             assert_eq!(planned, wanted, "read at {level:?} of {token:?} in {:?}", topology.record());
-            let apart = topology
-                .read_plan(token, level)
-                .and_then(|read| Ok((read, topology.write_plan(token, Level::Quorum)?)));
-            assert_eq!(topology.read_and_repair_plans(token, level), apart);
+            if let Ok((_, repair)) = plans {
+                assert_eq!(Ok(repair), topology.write_plan(token, Level::Quorum));
+            }
         }
     }
 }
@@ -156,7 +156,7 @@ fn first_node_serves_in_every_stage() {
         let joining = topology(3, vec![], Some((stage, members(1))));
         let plan = joining.write_plan(Token(1), Level::Quorum).expect("a plan");
         assert_eq!((plan.current, plan.next), (Need { replicas: replicas(&[1]), need: 1 }, None), "{stage:?}");
-        assert!(joining.read_plan(Token(1), Level::All).is_ok());
+        assert!(joining.read_and_repair_plans(Token(1), Level::All).is_ok());
         assert!(joining.is_replica(NodeId(1), Token(1)));
     }
 }
@@ -175,7 +175,7 @@ fn join_needs_old_and_new_quorum() {
 fn empty_topology_has_no_plan() {
     let empty = Topology::empty(3, 128);
     assert_eq!(empty.write_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
-    assert_eq!(empty.read_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
+    assert_eq!(empty.read_and_repair_plans(Token(1), Level::One), Err(NoPlan::NoNodes));
     assert_eq!((empty.epoch(), empty.stage(), empty.moves()), (Epoch(0), None, &[][..]));
     assert!(empty.nodes().is_empty());
     assert!(empty.record().next_node > Version::ZERO.coordinator, "a version could equal zero");

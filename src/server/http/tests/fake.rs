@@ -139,7 +139,6 @@ impl Service for Fake {
             key: key.clone(),
             version: read.1,
             visible: true,
-            expires: false,
             has_intent: false,
         };
         let page = rest.by_ref().take(limit).map(listed).collect();
