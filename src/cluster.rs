@@ -32,7 +32,7 @@
 mod admin;
 mod backend;
 mod change;
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 pub(crate) mod check;
 mod checking;
 mod data_dir;
@@ -49,7 +49,7 @@ mod requests;
 pub(crate) mod rig;
 pub(crate) mod view;
 mod workload;
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 pub(crate) mod world;
 
 use std::cell::Cell;
@@ -127,10 +127,10 @@ pub struct ClusterConfig {
     pub agents: AgentOptions,
     /// Sizes of pages, windows and steps.
     pub limits: Limits,
-    /// True if nodes [take rare branches](crate::node::Node::set_rare_branches) on purpose.
+    /// True if nodes take rare branches on purpose.
     pub rare_branches: bool,
-    /// True if coordinators [ask all replicas, once](crate::node::Node::set_asks_all_once). Tests use this to
-    /// compare the cluster with the model of `compare`.
+    /// True if coordinators ask all replicas, once, and repeat no request. Tests use this to compare the cluster with
+    /// the model of `compare`.
     pub asks_all_once: bool,
     /// True if the fate of a message, and the duration of a commit, depend only on the seed, the time and the thing itself.
     /// Leaving out one request then changes little else, so that a race survives shrinking.

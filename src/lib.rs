@@ -103,7 +103,7 @@ mod calculators;
 #[cfg(feature = "cli")]
 mod cli;
 #[cfg(feature = "cli")]
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod command;
 mod embedded;
 #[cfg(feature = "cli")]
@@ -111,11 +111,11 @@ mod engine;
 #[cfg(feature = "cli")]
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod history;
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod node;
 #[cfg(feature = "cli")]
 mod page;
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod protocol;
 #[cfg(feature = "cli")]
 mod remote;
@@ -123,7 +123,7 @@ mod remote;
 mod server;
 #[cfg(feature = "cli")]
 mod shell;
-#[allow(missing_docs, reason = "only `internals` exports it")]
+#[allow(missing_docs, rustdoc::private_intra_doc_links, reason = "only `internals` exports it")]
 mod storage;
 #[allow(missing_docs, reason = "only `internals` exports it")]
 mod types;

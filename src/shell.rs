@@ -187,7 +187,7 @@ pub fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     run_to_the_end(open::session(options, options.printer())?, options)
 }
 
-/// Runs a script as [`run`] does, but prints to `output` and installs no handler for Ctrl-C.
+/// Runs a script as `run` does, but prints to `output` and installs no handler for Ctrl-C.
 pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ShellError> {
     let mut session = open::session(options, output)?;
     let ran = run_script(&mut session, options, false);

@@ -29,7 +29,7 @@ pub struct ClientRequest {
 pub enum ClientOp {
     /// Reads the key.
     Get,
-    /// Writes `value`, or a tombstone for `None`. `expires` is a time of the clock [`Now::shared`].
+    /// Writes `value`, or a tombstone for `None`. `expires` is a time of the clock [`Now::wall`].
     Put { value: Option<Value>, expires: Option<Time> },
     /// Reads the key, then writes a tombstone. The answer says whether the key existed.
     Delete,

@@ -30,7 +30,7 @@ pub enum LimitError {
     Value { len: usize, max: usize },
     /// The transaction has `size` of some `unit`, such as keys.
     Transaction { size: usize, max: usize, unit: &'static str },
-    /// The name of a node is invalid: see [`check_label`].
+    /// The name of a node is invalid.
     Label { label: String },
 }
 
