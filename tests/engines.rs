@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use crate::cli::{self, kvsim, text};
 
 #[test]
+#[ignore = "slow"]
 fn kvsim_processes_serve_the_prompt() {
     serves_the_prompt("kvsim");
 }
@@ -96,6 +97,7 @@ fn partition_cuts_kvsim_processes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kvsim_processes_move_as_the_ring_does() {
     let (added, removed) = grow_and_shrink("kvsim");
     assert_eq!((&added["moved"], &removed["moved"]), (&added["on_ring"], &removed["on_ring"]));

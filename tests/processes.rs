@@ -37,6 +37,7 @@ fn any_node_serves_any_key() {
 
 /// Each client asks another node, so their coordinators compete.
 #[test]
+#[ignore = "slow"]
 fn one_client_gets_each_lock() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -58,6 +59,7 @@ fn one_client_gets_each_lock() {
 
 /// Two of three replicas still form a quorum while the node is down.
 #[test]
+#[ignore = "slow"]
 fn killed_node_catches_up_after_restart() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -83,6 +85,7 @@ fn killed_node_catches_up_after_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_killing_all_nodes() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -98,6 +101,7 @@ fn acknowledged_writes_survive_killing_all_nodes() {
 
 /// The leader may start a repair before it has handled the end of the previous one.
 #[test]
+#[ignore = "slow"]
 fn overlapping_repairs_get_their_own_answers() {
     let mut world = World::new();
     let nodes = world.cluster(2);
@@ -339,7 +343,7 @@ fn repair_keys_and_clear_work_over_http() {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn aborted_join_is_retried() {
     let mut world = World::new();
     let nodes = world.cluster(3);

@@ -60,16 +60,11 @@ def seeds(program):
 
 
 def unit_tests(program):
-    listing = subprocess.check_output([program, "--list", "--format=terse"], text=True)
+    listing = subprocess.check_output([program, "--list", "--format=terse", "--skip=::long::"], text=True)
     names = [line.removesuffix(": test") for line in listing.splitlines()]
     modules = [name.replace("ring::topology", "topology").split("::")[0] for name in names]
     modules = [MODULE_OF_TESTS.get(module, module) for module in modules]
-    return [Trial(name, [program, "--exact", name, *flags(module)], module) for name, module in zip(names, modules)]
-
-
-def flags(module):
-    """No seed reaches the embedded store, so its long crash tests run too."""
-    return ["--include-ignored"] if module == "embedded" else []
+    return [Trial(name, [program, "--exact", name, "--include-ignored"], module) for name, module in zip(names, modules)]
 
 
 def run(command, variables, max_cpu_seconds):

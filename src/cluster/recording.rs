@@ -115,6 +115,7 @@ mod tests {
 
     /// All puts belong to one command. The last ones fail, because no quorum is left.
     #[test]
+    #[ignore = "slow"]
     fn long_command_marks_only_sampled_operations() {
         let config = ClusterConfig { nodes: 3, vnodes: 4, ..ClusterConfig::default() };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();

@@ -35,6 +35,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn store_matches_model(settings in program::settings(), steps in program::steps()) {
         play(settings, &steps);
     }

@@ -8,7 +8,7 @@
 //! the machine's `scripts!`. Never type the output. Generate it, then review it with `git diff`:
 //!
 //! ```sh
-//! UPDATE_GOLDENFILES=1 cargo test --profile dev --lib protocol::operation::tests::scripts
+//! UPDATE_GOLDENFILES=1 cargo test --lib protocol::operation::tests::scripts
 //! ```
 
 use std::error::Error;

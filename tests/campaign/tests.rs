@@ -72,6 +72,7 @@ fn seed_with_one_mechanism_has_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_leave_at_once() {
     let is_pair =
         |step: &PlanStep| matches!(step, PlanStep::Nemesis(NemesisOp::Leave { nodes, .. }) if nodes.len() == 2);
@@ -168,6 +169,7 @@ const TOLERANCE: [u64; 5] = [3, 20, 10, 20, 10];
 
 /// Runs 24 seeds of each profile with all checkers on. Together they must hit every probe but two.
 #[test]
+#[ignore = "slow"]
 fn all_profiles_run_clean() {
     let mut service = Vec::new();
     let mut met = std::collections::BTreeSet::new();
@@ -199,6 +201,7 @@ fn all_profiles_run_clean() {
 
 /// DET-1: the hash depends on the seeds, not on the number of threads or the order in which they finish.
 #[test]
+#[ignore = "slow"]
 fn campaign_hash_ignores_thread_count() {
     let hash = |seeds, threads| {
         let (_, summary, _) = summary(&settings(seeds, Profile::Default, 60, threads));
@@ -248,6 +251,7 @@ fn former_owner_may_hold_a_purged_key() {
 
 /// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
 #[test]
+#[ignore = "slow"]
 fn cleared_copy_may_be_dropped() {
     assert_seed_is_clean(8_017_936, Profile::Default);
 }
@@ -292,6 +296,7 @@ fn removed_replica_counts_as_repaired() {
 
 /// A get gives up on a replica that owes it a value. It then finds a newer one, and writes that back to all replicas.
 #[test]
+#[ignore = "slow"]
 fn forgotten_replica_does_not_count_as_repaired() {
     assert_eq!(seed_run::play(&SeedPlan::draw(47_966, Profile::Default, None, 1_000)).violation, None);
 }
@@ -317,6 +322,7 @@ fn deposed_leader_is_not_called_silent() {
 /// Both nodes that have confirmed a write are removed by force, and a read comes before that change has ended. In the
 /// last seed it comes later, together with the next put.
 #[test]
+#[ignore = "slow"]
 fn removed_quorum_takes_its_writes_along() {
     for seed in [20_000_734, 20_122_719, 20_126_278] {
         assert_eq!(seed_run::play(&SeedPlan::draw(seed, Profile::Default, None, 1_000)).violation, None);
@@ -358,6 +364,7 @@ const PINNED: [&str; 10] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn campaign_below_floor_fails() {
     let flags = CampaignFlags {
         seeds: None,
@@ -422,6 +429,7 @@ fn invalid_config_is_violation() {
 /// A bit flips in the first bytes of a segment, late in a ring change that needs this node. It must not take its own
 /// file for a foreign or a newer one.
 #[test]
+#[ignore = "slow"]
 fn node_recovers_from_damaged_segment_signature() {
     assert_seed_is_clean(12_046_566, Profile::Default);
     assert_seed_is_clean(12_075_674, Profile::Default);
@@ -494,6 +502,7 @@ fn removed_node_may_keep_old_view() {
 /// A documented limitation: a ring change stays blocked if a future voter loses its hard state while it becomes a
 /// voter. At any other point, another node votes in its place, or the node votes again once it is started alone.
 #[test]
+#[ignore = "slow"]
 fn stranded_ring_change_is_not_violation() {
     let stranded = |nodes| {
         let played = (0..40).map(|moment| {

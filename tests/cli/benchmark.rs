@@ -32,6 +32,7 @@ fn assert_left_nothing(folder: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn json_has_all_workloads_and_fields() {
     let folder = tempfile::tempdir().unwrap();
     let output = small(folder.path(), "--all --format json");
@@ -125,6 +126,7 @@ fn notes_match_selected_workloads() {
 
 /// Curves are in virtual time, so their figures can be checked. Half of the requests ask two replicas, and half three.
 #[test]
+#[ignore = "slow"]
 fn curves_follow_from_the_capacity() {
     let folder = tempfile::tempdir().unwrap();
     let column = |arguments: &str, field: &str| -> Vec<f64> {

@@ -17,6 +17,7 @@ fn program(line: &str, folder: &Path) -> Output {
 }
 
 #[test]
+#[ignore = "slow"]
 fn help_examples_run_and_plot() {
     let folder = tempfile::tempdir().expect("a directory");
     for name in ["compare", "balance"] {

@@ -80,6 +80,7 @@ fn json_has_verdict_and_proof() {
 
 /// A thousand writes overlap. The two reads after them disagree, but the search learns that only after trying each order.
 #[test]
+#[ignore = "slow"]
 fn hard_history_exits_with_3() {
     let writes = |kind| (0..1_000).map(move |client| format!("{client} {kind} write k {}", client % 999));
     let reads = ["0 invoke read k null", "0 ok read k 1", "0 invoke read k null", "0 ok read k 2"].map(str::to_owned);
@@ -100,6 +101,7 @@ fn malformed_history_exits_with_2() {
 
 /// The histories of Knossos (<https://github.com/jepsen-io/knossos>), in the directories `good` and `bad`.
 #[test]
+#[ignore = "slow"]
 fn recorded_histories_get_known_verdicts() {
     let Some(data) = std::env::var_os("KVSIM_TEST_DATA") else {
         eprintln!("skipped: KVSIM_TEST_DATA names no directory with recorded histories");

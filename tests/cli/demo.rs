@@ -46,6 +46,7 @@ fn chapters(seed: &str) -> Vec<String> {
 
 /// The prompt below a chapter needs a line too. The whole demo is limited to 7 chapters and 900 words.
 #[test]
+#[ignore = "slow"]
 fn chapters_fit_one_screen() {
     let chapters = chapters("1");
     assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 900);
@@ -57,6 +58,7 @@ fn chapters_fit_one_screen() {
 
 /// The sentences of each chapter claim what these answers say.
 #[test]
+#[ignore = "slow"]
 fn claims_hold_for_every_seed() {
     for seed in ["1", "2", "3"] {
         let chapters = chapters(seed);
@@ -100,6 +102,7 @@ fn custom_script_runs_as_demo() {
 
 /// It prints the same as in `--demo`, and does not change the session's data.
 #[test]
+#[ignore = "slow"]
 fn chapter_at_prompt_is_isolated() {
     let all = text(&kvsim(&["--demo"]).stdout);
     let script = kvsim(&["-c", "put apple mine; demo 5; get apple -q; count"]);
@@ -131,6 +134,7 @@ fn invalid_arguments_are_rejected() {
 
 /// Standard output of a script stays deterministic.
 #[test]
+#[ignore = "slow"]
 fn benchmark_timings_go_to_stderr() {
     let measured = kvsim(&["-c", "put apple 1; benchmark 200; get apple -q; count"]);
     assert!(measured.status.success());

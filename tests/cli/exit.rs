@@ -91,6 +91,7 @@ fn wrong_capacity_flags_name_their_range() {
 
 /// After its first keys, `fill` keeps many puts in flight.
 #[test]
+#[ignore = "slow"]
 fn fill_does_not_overload_slow_nodes() {
     let (_, errors) = json("fill 10500", &["--nodes", "1", "--capacity", "50"]);
     assert!(errors.is_empty(), "{errors:?}");
@@ -402,6 +403,7 @@ fn invalid_name_is_escaped_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn help_examples_run_on_new_cluster() {
     let folder = temporary();
     fs::write(folder.path().join("cities.tsv"), "city:1\tShanghai\n").expect("a file");

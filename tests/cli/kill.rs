@@ -24,6 +24,7 @@ const KILLS: usize = 20;
 const MADE: [&str; 8] = ["d", "d/LOCK", "d/FORMAT.tmp", "d/node1", "d/node2", "d/node3", "d/FORMAT", "never"];
 
 #[test]
+#[ignore = "slow"]
 fn first_start_is_atomic_under_sigkill() {
     let (mut anew, mut whole) = (0, 0);
     for kill in 0..3 * MADE.len() {
@@ -60,6 +61,7 @@ fn first_start_is_atomic_under_sigkill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_load_survives_sigkill() {
     let cities = cities();
     let cities: Vec<(&str, &str)> = cities.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();

@@ -60,6 +60,7 @@ fn played(commands: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exercises_accept_only_correct_solutions() {
     assert_eq!(lessons().len(), SOLUTIONS.len());
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {
@@ -74,6 +75,7 @@ fn exercises_accept_only_correct_solutions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn builtin_solutions_complete_lessons() {
     for ((number, lesson), (_, wrong)) in (1..).zip(lessons()).zip(SOLUTIONS) {
         let correct = |step: &ChapterStep| {
@@ -177,6 +179,7 @@ fn invalid_lesson_reports_its_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn grading_counts_only_students_commands() {
     for (number, (right, _)) in (1..).zip(SOLUTIONS) {
         for (work, code) in [(right, 0), ("solution", 1)] {

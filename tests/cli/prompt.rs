@@ -118,6 +118,7 @@ fn tab_completes_commands_nodes_and_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn long_advance_shows_progress() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
@@ -208,6 +209,7 @@ fn command_without_a_bar_shows_a_spinner() {
 /// Each `load` waits for the pipe, for longer than the note's delay.
 #[test]
 #[cfg(debug_assertions)]
+#[ignore = "slow"]
 fn debug_build_names_release_once() {
     let folder = temporary();
     let pipe = folder.path().join("pipe");
@@ -286,6 +288,7 @@ fn pasted_transcript_runs_only_commands() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn typeahead_runs_after_command() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
@@ -377,6 +380,7 @@ fn script_tables_fit_terminal_width() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn demo_pauses_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
@@ -410,6 +414,7 @@ fn ctrl_c_ends_demo_mid_chapter() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn demo_returns_to_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);

@@ -10,32 +10,54 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use kvsim::guide;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 #[test]
-fn transcripts_and_lists_are_up_to_date() {
+fn readme_transcripts_are_up_to_date() {
+    check_page(&readme(), with_transcripts);
+}
+
+#[test]
+#[ignore = "slow"]
+fn guide_transcripts_are_up_to_date() {
+    for path in pages().into_iter().filter(|path| *path != readme()) {
+        check_page(&path, with_transcripts);
+    }
+}
+
+#[test]
+fn lists_are_up_to_date() {
     let mut names = BTreeSet::new();
     for path in pages() {
-        let page = text(&path);
-        let made = with_lists(&with_transcripts(&page), &mut names);
-        if std::env::var_os("KVSIM_BLESS").is_some() {
-            fs::write(&path, made).expect("a page");
-            continue;
-        }
-        let differs = page.lines().zip(made.lines()).find(|(written, made)| written != made);
-        let [written, made_now] = [differs.map(|(written, _)| written), differs.map(|(_, made)| made)];
-        assert_eq!(written, made_now, "{}: KVSIM_BLESS=1 writes it anew", path.display());
-        assert_eq!(page.len(), made.len(), "{}: KVSIM_BLESS=1 writes it anew", path.display());
+        check_page(&path, |page| with_lists(page, &mut names));
     }
     assert_eq!(names.into_iter().collect::<Vec<_>>(), lists::NAMES, "every list, on some page");
 }
 
+/// Compares a page with what `make` makes of it, or with `KVSIM_BLESS` writes that.
+fn check_page(path: &Path, make: impl FnOnce(&str) -> String) {
+    // Two tests may rewrite the same page.
+    static REWRITING: Mutex<()> = Mutex::new(());
+    if std::env::var_os("KVSIM_BLESS").is_some() {
+        let _alone = REWRITING.lock();
+        return fs::write(path, make(&text(path))).expect("a page");
+    }
+
+    let page = text(path);
+    let made = make(&page);
+    let differs = page.lines().zip(made.lines()).find(|(written, made)| written != made);
+    let [written, made_now] = [differs.map(|(written, _)| written), differs.map(|(_, made)| made)];
+    assert_eq!(written, made_now, "{}: KVSIM_BLESS=1 writes it anew", path.display());
+    assert_eq!(page.len(), made.len(), "{}: KVSIM_BLESS=1 writes it anew", path.display());
+}
+
 #[test]
 fn docs_fit_size_limits() {
-    assert!(text(&readme()).len() <= 15_000);
+    assert!(text(&readme()).len() < 10_000);
     assert_eq!(guide::PAGES.len() + 1, pages().len(), "each page is one of the guide's");
     for path in pages().into_iter().filter(|path| *path != readme()) {
         let page = text(&path);

@@ -139,6 +139,7 @@ fn recorded_log_includes_earlier_sessions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn saved_files_are_deterministic() {
     for name in ["a.html", "a.jsonl", "a.kvsim", "a.svg"] {
         assert_eq!(saved(name, &["-c", ROUGH]), saved(name, &["-c", ROUGH]), "{name}");
@@ -146,6 +147,7 @@ fn saved_files_are_deterministic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recording_does_not_change_a_run() {
     for (seed, profile) in (1..).zip(Profile::ALL) {
         let arguments = ["--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200", "--save", "a.jsonl"];
@@ -202,17 +204,13 @@ fn assert_small_under_load(clients: u64, seconds: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn load_is_counted_and_sampled() {
     assert_small_under_load(20, 2);
 }
 
 #[test]
-#[ignore = "takes a minute; .ci/run-long runs it"]
-fn long_recording_stays_below_one_megabyte() {
-    assert_small_under_load(2, 600);
-}
-
-#[test]
+#[ignore = "slow"]
 fn saved_script_replays_to_same_hash() {
     let commands = format!(
         "{ROUGH}; put 'a b' \"\\xff;\\n\"; put \u{200b} '--via'; nonsense; put c 1; back; advance 3s; goto 12s; get a"
@@ -298,6 +296,7 @@ fn svg_compares_only_with_enough_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dots_follow_the_stored_keys() {
     // `save FILE.svg` lists the keys of the nodes, but the page has only the recorder's sample.
     for commands in [
@@ -326,6 +325,7 @@ fn readme_command_reproduces_its_picture() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_chapter_gets_own_recording() {
     let folder = tempdir().unwrap();
     let path = folder.path().join("two.kvsim");
@@ -356,6 +356,7 @@ fn source_runs_in_current_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recording_keeps_final_value_despite_sampling() {
     let pairs: String = (0..600).map(|n| if n == 100 { "apple new ".to_owned() } else { format!("k{n} v ") }).collect();
     for commands in [
@@ -430,4 +431,14 @@ fn save_path_is_checked_before_analysis() {
     assert_refused(&["--data-dir", "data", "-c", "compare --save data/a.svg"], "inside the data directory");
     assert_refused(&["lesson", "lesson.kvsim"], "a chapter");
     assert_eq!(fs::read_to_string(folder.path().join("old.svg")).unwrap(), "old");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn long_recording_stays_below_one_megabyte() {
+        assert_small_under_load(2, 600);
+    }
 }

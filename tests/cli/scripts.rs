@@ -2,8 +2,8 @@
 //! errors in the order a terminal would show them, is compared byte for byte with `NAME.out` beside it.
 //!
 //! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
-//! stands behind `# flags:`. After a change that is
-//! meant, `KVSIM_BLESS=1 cargo test --test integration cli::scripts` writes the outputs anew, to be reviewed as a difference.
+//! stands behind `# flags:`. After a change that is meant, `KVSIM_BLESS=1 cargo test golden -- --include-ignored` writes the
+//! outputs anew, to be reviewed as a difference.
 
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
@@ -48,11 +48,39 @@ fn run(script: &Path) -> String {
     output + &format!("exit code {}\n", status.code().expect("an exit code, not a signal"))
 }
 
+/// The scripts that take more than a second without optimisation.
+const SLOW: [&str; 13] = [
+    "clients",
+    "deleted_key",
+    "hundred_nodes",
+    "leader_dies",
+    "leader_dies_midway",
+    "node_dies",
+    "node_joins",
+    "overload",
+    "percentiles",
+    "power_of_all",
+    "stale_reads",
+    "stuck_change",
+    "two_percentiles",
+];
+
 #[test]
 fn scripts_match_golden_output() {
+    let is_slow = |script: &PathBuf| SLOW.iter().any(|name| script.ends_with(format!("{name}.kvsim")));
+    compare_with_golden_output(scripts().into_iter().filter(|script| !is_slow(script)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_scripts_match_golden_output() {
+    compare_with_golden_output(SLOW.iter().map(|name| folder().join(format!("{name}.kvsim"))));
+}
+
+fn compare_with_golden_output(scripts: impl Iterator<Item = PathBuf>) {
     let bless = std::env::var_os("KVSIM_BLESS").is_some();
     let mut wrong = Vec::new();
-    for script in scripts() {
+    for script in scripts {
         let output = run(&script);
         let golden = script.with_extension("out");
         if bless {
@@ -65,18 +93,22 @@ fn scripts_match_golden_output() {
 }
 
 #[test]
-#[ignore = "long: .ci/run-long has it"]
-fn script_output_is_deterministic() {
-    for script in scripts() {
-        assert_eq!(run(&script), run(&script), "{}", script.display());
-    }
-}
-
-#[test]
 fn scripts_start_with_comment() {
     assert!(!scripts().is_empty());
     for script in scripts() {
         let text = fs::read_to_string(&script).expect("a script");
         assert!(text.starts_with("# ") && text.len() > 40, "{}", script.display());
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn script_output_is_deterministic() {
+        for script in scripts() {
+            assert_eq!(run(&script), run(&script), "{}", script.display());
+        }
     }
 }

@@ -110,6 +110,7 @@ fn save_keeps_an_existing_file() {
 
 /// A single node has no replica to recover from. With two nodes, only one votes.
 #[test]
+#[ignore = "slow"]
 fn smallest_clusters_pass_campaigns() {
     for nodes in [1, 2] {
         let (code, out, said) = simulate(&format!("--nodes {nodes} --seeds 1..41 --ops 300"));

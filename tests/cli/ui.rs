@@ -152,6 +152,7 @@ fn sighup_saves_session() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn realtime_session_saves_replayable_script() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);
     ui.post("/speed", "10");
@@ -254,6 +255,7 @@ fn replayed_session_saves_replayable_script() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lessons_accept_only_correct_solutions() {
     let mut ui = Ui::start(&[]);
     for (number, (right, wrong)) in (1..).zip(SOLUTIONS) {

@@ -65,6 +65,7 @@ fn assert_near(found: f64, expected: f64, percent: f64) {
 
 /// Pollaczek and Khinchine: the mean wait is ρ / (2 (1 - ρ)) service times.
 #[test]
+#[ignore = "slow"]
 fn fixed_service_is_an_md1_queue() {
     for (rate, mean) in [(500, 2.5), (800, 4.0)] {
         let report = run(&mut busy(1, fixed()), reads(rate, seconds(100)));
@@ -76,6 +77,7 @@ fn fixed_service_is_an_md1_queue() {
 
 /// The time in the system is exponential, with a mean of 1 / (1 - ρ) service times.
 #[test]
+#[ignore = "slow"]
 fn exponential_service_is_an_mm1_queue() {
     let get = run(&mut busy(1, exponential()), reads(500, seconds(100))).operations[1];
     assert_near(ms(get.mean), 3.0, 5.0);
@@ -84,12 +86,14 @@ fn exponential_service_is_an_mm1_queue() {
 
 /// A request takes 33.3 us, and virtual time counts whole microseconds.
 #[test]
+#[ignore = "slow"]
 fn high_capacity_is_not_rounded() {
     let report = run(&mut busy(1, Capacity::new(30_000)), puts_at_all(200, Time::SECOND));
     assert_near(report.total.goodput(), 30_000.0, 0.3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn more_nodes_serve_more() {
     for (nodes, throughput) in [(3, 1_000.0), (6, 1_799.0), (12, 3_559.0)] {
         assert_near(run(&mut busy(nodes, fixed()), puts_at_all(120, seconds(5))).total.goodput(), throughput, 6.0);
@@ -103,6 +107,7 @@ fn hot_key_is_limited_by_one_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bytes_of_requests_and_replies_take_time() {
     let mut cluster = busy(3, Capacity { bandwidth: Some(100_000_000), ..fixed() });
     let puts = ClientsOptions { keys: 10, value_size: 100_000, ..puts_at_all(10, Time(500_000)) };
@@ -128,6 +133,7 @@ fn only_a_cache_miss_costs_extra() {
 /// `slow` also multiplies the time of a node's messages, and no hedge helps the clients that it coordinates. The network is
 /// fast here, so that only its queue counts.
 #[test]
+#[ignore = "slow"]
 fn hedging_hides_a_slow_replica() {
     let p99 = |resends| {
         let mut cluster = open(6, exponential(), resends);
@@ -142,6 +148,7 @@ fn hedging_hides_a_slow_replica() {
 
 /// Quorum reads keep the nodes 80 % busy. If every read asks its third replica too, that is 120 %.
 #[test]
+#[ignore = "slow"]
 fn budget_keeps_hedging_from_collapsing() {
     let last_seconds = |resends| {
         let options = ClientsOptions { every: Some(seconds(20)), ..reads(1_200, seconds(25)) };
@@ -159,6 +166,7 @@ fn budget_keeps_hedging_from_collapsing() {
 
 /// The queue drops these copies, but a real node would have to serve them.
 #[test]
+#[ignore = "slow"]
 fn busy_node_gets_few_resends() {
     let copies = |budget| {
         let mut cluster = open(1, fixed(), ResendOptions { budget, ..ResendOptions::default() });
@@ -182,6 +190,7 @@ fn budget_fails_no_read_of_a_dead_replica() {
 
 /// Answers are late here although no node is busy: from the start, or since the network has become slower.
 #[test]
+#[ignore = "slow"]
 fn budget_fails_no_read_on_a_slow_network() {
     let slow = Latency::Constant { ms: 100.0 };
     for latency in [slow.clone(), Latency::NETWORK] {
@@ -215,6 +224,7 @@ fn storm(rate: usize, shed: Option<Time>, retry_budget: Option<f64>, duration: u
 }
 
 #[test]
+#[ignore = "slow"]
 fn retry_storm_outlives_its_cause() {
     let (_, intervals) = storm(280, None, None, 60);
     assert!(intervals[12..].iter().all(|it| it.goodput() < 0.05 * 280.0));
@@ -222,12 +232,14 @@ fn retry_storm_outlives_its_cause() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn shedding_ends_a_retry_storm() {
     let (recovered, _) = storm(280, Some(Time(900_000)), None, 60);
     assert!(recovered <= 25, "{recovered}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn retry_budget_ends_a_storm_slowly() {
     let (recovered, _) = storm(280, None, Some(0.1), 210);
     assert!((120..=200).contains(&recovered), "{recovered}");
@@ -252,6 +264,7 @@ fn every_request_has_one_fate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn queue_is_bounded_by_bytes_too() {
     let mut cluster = busy(1, Capacity::new(1));
     cluster.start_clients(ClientsOptions { value_size: 1 << 20, ..puts_at_all(300, Time::SECOND) }).unwrap();
@@ -261,6 +274,7 @@ fn queue_is_bounded_by_bytes_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn overload_never_looks_like_death() {
     let mut cluster = busy(3, Capacity::new(100));
     cluster.advance(seconds(3));
@@ -272,6 +286,7 @@ fn overload_never_looks_like_death() {
 
 /// The pages of all streams wait at the new node for longer than a leader waits for a silent one.
 #[test]
+#[ignore = "slow"]
 fn join_needs_its_bytes_over_the_bandwidth() {
     let mut cluster =
         cluster_of(3, ClusterConfig { capacity: Some(Capacity { bandwidth: Some(1_000_000), ..fixed() }), ..small(1) });

@@ -15,6 +15,7 @@ fn clients(clients: usize, reads: f64) -> ClientsOptions {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_changes_fail_no_client_request() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(100, 0.5)).unwrap();
@@ -93,6 +94,7 @@ fn invalid_client_runs_are_rejected() {
 
 /// Without the cap, a thousand clients would take minutes to simulate.
 #[test]
+#[ignore = "slow"]
 fn total_request_rate_is_capped() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(1_000, 0.5)).unwrap();
@@ -103,6 +105,7 @@ fn total_request_rate_is_capped() {
 
 /// A restarted node has missed writes. At ONE it answers reads alone.
 #[test]
+#[ignore = "slow"]
 fn reads_go_stale_at_one_not_quorum() {
     let stale = |level| {
         let mut cluster = cluster_of(3, small(1));
@@ -120,6 +123,7 @@ fn reads_go_stale_at_one_not_quorum() {
 
 /// Any node can coordinate, so a read can reach a replica before an acknowledged write does.
 #[test]
+#[ignore = "slow"]
 fn latency_at_one_includes_client_round_trip() {
     let latency = Latency::Constant { ms: 1.0 };
     let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
@@ -140,6 +144,7 @@ fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
 
 /// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
 #[test]
+#[ignore = "slow"]
 fn pause_is_reported_as_stall() {
     for pause in [Time(300_000), Time(5_000_000)] {
         let mut cluster = cluster_of(3, small(1));
@@ -184,6 +189,7 @@ fn clients_and_metrics_agree() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn client_runs_are_deterministic() {
     let run = |seed| {
         let mut cluster = cluster_of(3, small(seed));

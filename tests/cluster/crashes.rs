@@ -23,6 +23,7 @@ fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, OpenReport) {
 
 /// After a kill or power loss at any step of the first start, the next start finds every node or begins anew.
 #[test]
+#[ignore = "slow"]
 fn first_start_is_crash_atomic() {
     let config = ClusterConfig { nodes: 3, ..small(1) };
     let start =
@@ -131,16 +132,19 @@ fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Clust
 }
 
 #[test]
+#[ignore = "slow"]
 fn join_is_crash_atomic() {
     crash_at_every_event(&small(1), 3, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 3, 4);
 }
 
 #[test]
+#[ignore = "slow"]
 fn removal_is_crash_atomic() {
     crash_at_every_event(&small(1), 4, |cluster| cluster.start_remove_node("node2", false).unwrap(), 4, 3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn unreplicated_ring_changes_are_crash_atomic() {
     let config = ClusterConfig { replicas: 1, ..small(3) };
     crash_at_every_event(&config, 2, |cluster| cluster.start_add_node("x", 1.0).unwrap(), 2, 3);
@@ -453,38 +457,6 @@ fn last_node_regains_vote_after_restart() {
     assert_sound(&mut cluster);
 }
 
-/// Crashes at the end of a removal, and again at each step of the next start. The removed node's files are deleted only
-/// after its removal is logged, so recovery never reports them missing.
-#[test]
-#[ignore = "long: .ci/run-long has it"]
-fn removal_survives_crash_during_recovery() {
-    let disk = MemoryDisk::new();
-    let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
-    let mut cluster = cluster_on(4, config.clone(), on(&disk));
-    cluster.start_remove_node("node2", false).unwrap();
-    let (mut tried, mut before) = (0, disk.dump());
-    while cluster.ring_change().is_some() {
-        cluster.step();
-        let is_last = cluster.ring_change().is_some_and(|(stage, _)| matches!(stage, "retiring" | "settled"));
-        let start = disk.after_kill();
-        if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
-            continue;
-        }
-        let whole = Arc::new(FaultyDisk::new(Arc::new(start.after_kill())));
-        drop(Cluster::open(config.clone(), Backing::Disk(Arc::clone(&whole) as Arc<dyn Disk>)));
-        for step in 0..whole.steps() {
-            let below = start.after_kill();
-            let dying = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
-            dying.crash_at(step, CrashEffect::Whole);
-            drop(Cluster::open(config.clone(), Backing::Disk(dying)));
-            let (cluster, _) = reopen(&config, &below.after_kill());
-            assert_eq!(cluster.members(), ["node1", "node3", "node4"]);
-            tried += 1;
-        }
-    }
-    assert!(tried > 100, "{tried}");
-}
-
 fn voters(cluster: &Cluster) -> Vec<String> {
     cluster.leader().voters.into_iter().map(|voter| voter.id).collect()
 }
@@ -597,5 +569,41 @@ fn copy(from: &MemoryDisk, to: &MemoryDisk, is_wanted: impl Fn(&str) -> bool) {
             to.create_dir(folder).unwrap();
         }
         to.create(&name).unwrap().append(&bytes).unwrap();
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// Crashes at the end of a removal, and again at each step of the next start. The removed node's files are deleted only
+    /// after its removal is logged, so recovery never reports them missing.
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn removal_survives_crash_during_recovery() {
+        let disk = MemoryDisk::new();
+        let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
+        let mut cluster = cluster_on(4, config.clone(), on(&disk));
+        cluster.start_remove_node("node2", false).unwrap();
+        let (mut tried, mut before) = (0, disk.dump());
+        while cluster.ring_change().is_some() {
+            cluster.step();
+            let is_last = cluster.ring_change().is_some_and(|(stage, _)| matches!(stage, "retiring" | "settled"));
+            let start = disk.after_kill();
+            if !is_last || std::mem::replace(&mut before, start.dump()) == start.dump() {
+                continue;
+            }
+            let whole = Arc::new(FaultyDisk::new(Arc::new(start.after_kill())));
+            drop(Cluster::open(config.clone(), Backing::Disk(Arc::clone(&whole) as Arc<dyn Disk>)));
+            for step in 0..whole.steps() {
+                let below = start.after_kill();
+                let dying = Arc::new(FaultyDisk::new(Arc::new(below.clone())));
+                dying.crash_at(step, CrashEffect::Whole);
+                drop(Cluster::open(config.clone(), Backing::Disk(dying)));
+                let (cluster, _) = reopen(&config, &below.after_kill());
+                assert_eq!(cluster.members(), ["node1", "node3", "node4"]);
+                tried += 1;
+            }
+        }
+        assert!(tried > 100, "{tried}");
     }
 }

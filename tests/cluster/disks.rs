@@ -159,6 +159,7 @@ fn restart_recovers_failed_log() {
 
 /// A node with a failed log routes by the newest topology. Its views and hints must follow that topology too.
 #[test]
+#[ignore = "slow"]
 fn node_with_failed_log_tracks_topology() {
     for steps in (0..300).step_by(6) {
         let mut cluster = cluster_of(3, ClusterConfig { replicas: 2, ..small(1) });
@@ -191,6 +192,7 @@ fn assert_whole_with_room(image: &MemoryDisk, keys: u64) {
 
 /// Some logs may have room for their startup records while others do not.
 #[test]
+#[ignore = "slow"]
 fn full_disk_opens_read_only() {
     let filled = MemoryDisk::new();
     let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(filled.clone())));
@@ -232,6 +234,7 @@ fn full_disk_opens_read_only() {
 
 /// A node that has not logged the newest topology rejects requests under it. No read returns a wrong value.
 #[test]
+#[ignore = "slow"]
 fn full_disk_opens_during_ring_change() {
     for steps in (0..600).step_by(20) {
         let written = MemoryDisk::new();

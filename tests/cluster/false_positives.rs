@@ -156,6 +156,7 @@ fn destroyed_write_is_not_copied() {
 
 /// Seed 10005775. Damage takes back the discards of a former owner, after the owners have purged the tombstones.
 #[test]
+#[ignore = "slow"]
 fn rolled_back_former_owner_revives_no_deleted_key() {
     for seed in 1..=6 {
         let config = ClusterConfig { sync: SyncPolicy::Always, recover_prefix: true, ..super::small(seed) };

@@ -261,6 +261,7 @@ fn kill_ends_pause() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn paused_node_queue_is_bounded() {
     // Only unlimited re-sends can fill the queue.
     let resends = kvsim::api::ResendOptions { budget: None, ..Default::default() };
@@ -446,6 +447,7 @@ fn campaign(seed: u64, with_skew: bool) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_random_faults() {
     for seed in 1..=12 {
         campaign(seed, false);
@@ -453,6 +455,7 @@ fn acknowledged_writes_survive_random_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_clock_and_disk_faults() {
     for seed in 1..=12 {
         campaign(seed, true);
@@ -460,6 +463,7 @@ fn acknowledged_writes_survive_clock_and_disk_faults() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fault_runs_are_deterministic() {
     assert_eq!(campaign(3, true), campaign(3, true));
     assert_ne!(campaign(3, true), campaign(4, true));

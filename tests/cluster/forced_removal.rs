@@ -214,6 +214,7 @@ fn plan_matches_forced_removal() {
 /// Writes at quorum while nodes are killed and restarted, and then removes the dead nodes. A quorum read must return
 /// the newest version that any survivor had.
 #[test]
+#[ignore = "slow"]
 fn forced_removal_keeps_survivors_newest_versions() {
     for seed in 1..=40 {
         let mut rng = Rng::from_seed(seed);

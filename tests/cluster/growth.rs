@@ -26,6 +26,7 @@ fn change(cluster: &mut Cluster, clients: &mut Workload) {
 
 /// A request may fail only if the ring has fewer nodes than its consistency level needs.
 #[test]
+#[ignore = "slow"]
 fn scaling_up_and_down_stays_available() {
     for seed in 0..10 {
         let config = ClusterConfig { seed, vnodes: 16, ..ClusterConfig::default() };

@@ -209,31 +209,37 @@ fn change_of_deposed_leader_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_change_survives_leader_kill() {
     strike_over_seeds(Blow::Kill);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_change_survives_leader_pause() {
     strike_over_seeds(Blow::Pause);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_change_survives_leader_partition() {
     strike_over_seeds(Blow::CutOff);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_change_survives_leader_outbound_partition() {
     strike_over_seeds(Blow::Mute);
 }
 
 #[test]
+#[ignore = "slow"]
 fn ring_change_survives_leader_inbound_partition() {
     strike_over_seeds(Blow::Deaf);
 }
 
 #[test]
+#[ignore = "slow"]
 fn leader_removal_survives_leader_failure() {
     for blow in [Blow::Kill, Blow::CutOff] {
         strike_at_every_stage(1, 60, blow, Work::RemoveLeader);
@@ -247,18 +253,7 @@ fn leader_removal_survives_partition_before_broadcast() {
 }
 
 #[test]
-#[ignore = "minutes: every 20 events of a change, over ten seeds"]
-fn ring_change_survives_leader_fault_sweep() {
-    for blow in [Blow::Kill, Blow::Pause, Blow::CutOff, Blow::Mute, Blow::Deaf] {
-        for work in [Work::Add, Work::Remove, Work::RemoveLeader] {
-            for seed in 10..20 {
-                strike_at_every_stage(seed, 20, blow, work);
-            }
-        }
-    }
-}
-
-#[test]
+#[ignore = "slow"]
 fn removing_leader_triggers_election() {
     for seed in 0..5 {
         let mut scene = Scene::new(5, seed);
@@ -273,6 +268,7 @@ fn removing_leader_triggers_election() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn join_survives_two_leader_failures() {
     for seed in 0..4 {
         for events in [0, 40, 120, 250] {
@@ -310,6 +306,7 @@ fn join_survives_two_leader_failures() {
 
 /// The operator's last resort: a majority of the voters is permanently dead.
 #[test]
+#[ignore = "slow"]
 fn forced_removal_recovers_lost_majority() {
     for seed in 0..5 {
         let mut scene = Scene::new(6, seed);
@@ -383,6 +380,7 @@ fn successive_leaders_can_be_removed() {
 
 /// A handoff fails because its receiver is partitioned from the sender. The leader can reach both nodes the whole time.
 #[test]
+#[ignore = "slow"]
 fn pending_handoff_resumes_after_heal() {
     let mut cluster = cluster_of(5, small(1));
     fill(&mut cluster, KEYS);
@@ -452,4 +450,20 @@ fn refounded_cluster_resumes_changes() {
     cluster.restart("node2").unwrap();
     cluster.advance(Time(30_000_000));
     assert!(cluster.ring_change().is_none(), "{:?}", cluster.ring_change());
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn ring_change_survives_leader_fault_sweep() {
+        for blow in [Blow::Kill, Blow::Pause, Blow::CutOff, Blow::Mute, Blow::Deaf] {
+            for work in [Work::Add, Work::Remove, Work::RemoveLeader] {
+                for seed in 10..20 {
+                    strike_at_every_stage(seed, 20, blow, work);
+                }
+            }
+        }
+    }
 }

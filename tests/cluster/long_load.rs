@@ -45,6 +45,7 @@ fn lines(count: u64) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn later_puts_overlap() {
     let (cluster, took, result) = load(&lines(1_000), u64::MAX);
     let loaded = result.unwrap();
@@ -54,6 +55,7 @@ fn later_puts_overlap() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failure_names_the_last_line_sent() {
     let (cluster, _, result) = load(&lines(3_000), SEQUENTIAL + 500);
     let error = result.unwrap_err();
@@ -68,6 +70,7 @@ fn failure_names_the_last_line_sent() {
 
 /// One coordinator keeps the puts of a key in order anyway, so the test looks at the virtual time that they take.
 #[test]
+#[ignore = "slow"]
 fn lines_of_one_key_do_not_overlap() {
     let rest: String = (1..=200).map(|number| format!("hot\t{number}\n")).collect();
     let (mut cluster, took, result) = load(&(rest + "no tab\n"), u64::MAX);

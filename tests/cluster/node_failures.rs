@@ -134,6 +134,7 @@ fn timeouts(error: &Error, _: Level) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_kills_lose_no_acknowledged_write() {
     for seed in 0..30 {
         let mut rng = Rng::from_seed(seed);
@@ -349,6 +350,7 @@ fn join_aborts_without_replica_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn kills_during_ring_change_lose_nothing() {
     for seed in 0..40 {
         let mut rng = Rng::from_seed(seed);

@@ -48,6 +48,7 @@ fn removing_wiped_peer_unblocks_recovery() {
 
 /// A flipped bit is detected at startup, unless it is in data that is never read again.
 #[test]
+#[ignore = "slow"]
 fn corrupt_log_is_refused_or_truncated() {
     let mut codes: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..SEEDS {
@@ -71,6 +72,7 @@ fn corrupt_log_is_refused_or_truncated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn single_power_loss_loses_no_write() {
     let (mut torn, mut unsynced) = (0_u64, 0);
     for seed in 0..SEEDS {
@@ -133,6 +135,7 @@ impl Written {
 
 /// Each key is written once, so a read returns the acknowledged value or nothing.
 #[test]
+#[ignore = "slow"]
 fn total_power_loss_reports_exact_losses() {
     let (mut gone, mut kept) = (0, 0);
     for seed in 0..SEEDS {
@@ -280,6 +283,7 @@ fn lost_data_is_restored_after_crash() {
 
 /// The checker counts the replicas at the time of the power loss, not those that joined later.
 #[test]
+#[ignore = "slow"]
 fn reported_loss_stays_legal_after_growth() {
     for (nodes, copies, joiners) in [(1, 3, 1), (2, 5, 3)] {
         let mut gone = 0;
@@ -312,6 +316,7 @@ fn power_loss_requires_running_node() {
 
 /// Each seed picks a moment and a node. The ring change must end.
 #[test]
+#[ignore = "slow"]
 fn power_loss_during_join_loses_nothing() {
     for seed in 0..40 {
         let mut random = Rng::from_seed(seed);
@@ -345,6 +350,7 @@ fn power_loss_during_join_loses_nothing() {
 /// The second power loss drops pages that were already restored, while the leader continues with later pages. The node
 /// must still get every key.
 #[test]
+#[ignore = "slow"]
 fn restore_survives_second_power_loss() {
     for moment in 0.. {
         let mut cluster = cluster_of(3, ClusterConfig { sync: SyncPolicy::Never, ..small(1) });

@@ -80,6 +80,7 @@ fn last_node_leaves_without_live_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn weighted_ring_changes_copy_the_minimum() {
     for seed in 0..3 {
         let mut cluster = cluster_of(2, ClusterConfig { seed, vnodes: 64, ..ClusterConfig::default() });
@@ -117,14 +118,9 @@ fn joiner_gets_its_weighted_share() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn join_rebalances_10k_keys() {
     grow(10_000);
-}
-
-#[test]
-#[ignore = "a hundred thousand keys take a minute unoptimised"]
-fn join_rebalances_100k_keys() {
-    grow(100_000);
 }
 
 fn grow(keys: u64) {
@@ -157,5 +153,15 @@ fn tombstones_move_without_being_counted() {
     for key in 0..50 {
         let read = cluster.get(format!("key{key}").as_bytes(), &at(Level::One)).unwrap();
         assert_eq!(read.value, None);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn join_rebalances_100k_keys() {
+        grow(100_000);
     }
 }

@@ -125,6 +125,7 @@ fn floor_moves_with_its_range() {
 
 /// KV-7 and REP-2 under kills, power losses, joins, removals and repairs.
 #[test]
+#[ignore = "slow"]
 fn quorum_deletes_survive_faults() {
     for seed in 1..=8 {
         let mut cluster = cluster_of(4, small(seed));
@@ -179,6 +180,7 @@ fn quorum_deletes_survive_faults() {
 /// A partitioned node has the only copy of writes at ONE, and then loses their range. No floor is raised while a member
 /// is unreachable, so the writes survive.
 #[test]
+#[ignore = "slow"]
 fn floor_spares_partitioned_nodes_writes() {
     let mut cluster = cluster_of(5, small(3));
     fill(&mut cluster, 60);
@@ -292,6 +294,7 @@ fn expiring_while_one_is_down() -> kvsim::cluster::Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_values_free_their_bytes_during_outage() {
     let mut cluster = expiring_while_one_is_down();
     cluster.advance(Time(700 * Time::SECOND.0));

@@ -78,17 +78,18 @@ fn speaks_within(options: &MembershipOptions) -> Time {
 
 #[test]
 fn detection_and_election_meet_bounds() {
-    (0..200).for_each(death_and_return);
+    (0..2).for_each(death_and_return);
 }
 
 #[test]
-#[ignore = "seconds: 1,000 seeds"]
-fn bounds_hold_over_1000_seeds() {
-    (200..1_200).for_each(death_and_return);
+#[ignore = "slow"]
+fn bounds_hold_over_200_seeds() {
+    (0..200).for_each(death_and_return);
 }
 
 /// MEM-2.
 #[test]
+#[ignore = "slow"]
 fn healthy_cluster_suspects_no_node() {
     for seed in 0..30 {
         let mut cluster = cluster(3 + (seed % 5) as usize, seed);
@@ -102,6 +103,7 @@ fn healthy_cluster_suspects_no_node() {
 
 /// Ten of a hundred nodes die at once. This is the last row of the control plane's table.
 #[test]
+#[ignore = "slow"]
 fn large_cluster_detects_ten_failures() {
     let mut cluster = cluster(100, 1);
     cluster.advance(Time(2_000_000));
@@ -126,6 +128,7 @@ fn large_cluster_detects_ten_failures() {
 
 /// A node dies again soon after its restart. The watcher checks the detection bound.
 #[test]
+#[ignore = "slow"]
 fn flapping_node_is_detected_in_time() {
     for seed in 1..=5 {
         let mut cluster = cluster_of(4, small(seed));
@@ -138,5 +141,15 @@ fn flapping_node_is_detected_in_time() {
         cluster.kill("node4").unwrap();
         cluster.advance(Time(20 * Time::SECOND.0));
         assert_eq!(cluster.check().violations, Vec::<String>::new(), "seed {seed}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn bounds_hold_over_1000_seeds() {
+        (200..1_200).for_each(death_and_return);
     }
 }

@@ -60,6 +60,7 @@ fn has_intents(cluster: &mut Cluster) -> bool {
 
 /// Each client reads all accounts in one transaction, and makes a transfer in the next. One node is down half of the time.
 #[test]
+#[ignore = "slow"]
 fn sum_is_right_in_every_read() {
     let mut cluster = cluster_of(5, small(1));
     open_accounts(&mut cluster);
@@ -140,6 +141,7 @@ fn listing_shows_no_half_commit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dead_coordinator_blocks_no_increment() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
@@ -151,6 +153,7 @@ fn dead_coordinator_blocks_no_increment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replicas_finish_an_abandoned_transaction() {
     assert_all_or_nothing(|mut cluster, _| {
         cluster.kill("node1").unwrap();
@@ -164,6 +167,7 @@ fn replicas_finish_an_abandoned_transaction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transaction_is_atomic_across_a_reopening() {
     assert_all_or_nothing(|cluster, backing| {
         drop(cluster);
@@ -183,6 +187,7 @@ fn oversized_transaction_sends_no_message() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn campaigns_with_transactions_are_clean() {
     for seed in 1..=10 {
         assert_eq!(play(&SeedPlan::draw(seed, Profile::Transactions, None, 300)).violation, None, "seed {seed}");

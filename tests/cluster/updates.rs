@@ -83,6 +83,7 @@ fn version_outlives_a_refusal_and_a_reopening() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn campaigns_with_updates_are_clean() {
     for seed in 1..=20 {
         assert_eq!(play(&SeedPlan::draw(seed, Profile::Updates, None, 300)).violation, None, "seed {seed}");

@@ -37,6 +37,7 @@ const APART: [&str; 18] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn live_json_output_matches_simulation() {
     let simulated = kvsim(&["run", SCRIPT, "--nodes", "4", "--format", "json"]);
     let mut world = World::new();

@@ -15,6 +15,7 @@ mod visits;
 const DIRECTORY: &str = "KVSIM_TEST_VISITS_DIRECTORY";
 
 #[test]
+#[ignore = "slow"]
 fn visit_count_survives_kill() {
     let directory = tempfile::tempdir().unwrap();
     let (mut program, mut lines) = start(directory.path());

@@ -8,6 +8,7 @@ use kvsim::KeyValueStore;
 
 /// Other keys are written and removed, and the ring changes, during the scans.
 #[test]
+#[ignore = "slow"]
 fn scan_yields_stable_keys_exactly_once() {
     const WALKS: u64 = 40;
     let store = KeyValueStore::builder().replicas(1).vnodes(8).build().unwrap();
@@ -51,6 +52,7 @@ fn scan_yields_stable_keys_exactly_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn len_is_exact_during_ring_changes() {
     const KEYS: u32 = 2_000;
     let store = KeyValueStore::builder().replicas(1).vnodes(8).build().unwrap();

@@ -21,6 +21,7 @@ const ROUND: &str = "KVSIM_TEST_LOADER_ROUND";
 const ACKNOWLEDGED: &str = "acknowledged ";
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let cities = cities();

@@ -5,23 +5,6 @@ use std::time::Duration;
 
 use kvsim::{Error, KeyValueStore};
 
-#[test]
-#[ignore = "long: .ci/run-long has it"]
-fn expired_keys_are_reclaimed() -> Result<(), Error> {
-    let store = store()?;
-    store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
-    assert_gives_back(&store)
-}
-
-#[test]
-#[ignore = "long: .ci/run-long has it"]
-fn removed_keys_are_reclaimed() -> Result<(), Error> {
-    let store = store()?;
-    store.set_many((0..SESSIONS).map(|i| (format!("session{i}"), "alive")))?;
-    assert_eq!(store.remove_many((0..SESSIONS).map(|i| format!("session{i}")))?, SESSIONS);
-    assert_gives_back(&store)
-}
-
 fn store() -> Result<KeyValueStore, Error> {
     let store = KeyValueStore::new();
     for label in ["node1", "node2", "node3"] {
@@ -51,3 +34,24 @@ const LASTING: usize = 1_000;
 const SESSIONS: usize = 100_000;
 /// Three copies of the sessions take 18 MB.
 const ENOUGH: u64 = 3_000_000;
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn expired_keys_are_reclaimed() -> Result<(), Error> {
+        let store = store()?;
+        store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
+        assert_gives_back(&store)
+    }
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn removed_keys_are_reclaimed() -> Result<(), Error> {
+        let store = store()?;
+        store.set_many((0..SESSIONS).map(|i| (format!("session{i}"), "alive")))?;
+        assert_eq!(store.remove_many((0..SESSIONS).map(|i| format!("session{i}")))?, SESSIONS);
+        assert_gives_back(&store)
+    }
+}

@@ -21,14 +21,9 @@ const CONTENDED: u64 = 8;
 const OWN: u64 = 50;
 
 #[test]
+#[ignore = "slow"]
 fn calls_are_linearizable_during_ring_changes() {
     Scenario { operations: 60_000, during_changes: 5_000, filler: 5_000 }.run();
-}
-
-#[test]
-#[ignore = "a million operations: .ci/run-long runs it"]
-fn million_calls_are_linearizable_during_ring_changes() {
-    Scenario { operations: 1_000_000, during_changes: 100_000, filler: 50_000 }.run();
 }
 
 #[test]
@@ -54,6 +49,7 @@ fn concurrent_removes_have_one_winner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_ring_changes_are_serialized() {
     let store = store();
     store.set_many((0..1_000).map(|key| (format!("key{key}"), "x"))).unwrap();
@@ -158,6 +154,7 @@ fn removing_last_server_never_loses_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_succeed_during_clear_data() {
     let store = store();
     let (writes, done) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -415,4 +412,14 @@ fn parse(bytes: &[u8]) -> u64 {
 
 fn code<T>(result: &Result<T, kvsim::Error>) -> &'static str {
     result.as_ref().err().map_or("", kvsim::Error::code)
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn million_calls_are_linearizable_during_ring_changes() {
+        Scenario { operations: 1_000_000, during_changes: 100_000, filler: 50_000 }.run();
+    }
 }

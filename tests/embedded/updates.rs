@@ -11,6 +11,7 @@ use kvsim::{ErrorKind, KeyValueStore, Level};
 const THREADS: u64 = 8;
 
 #[test]
+#[ignore = "slow"]
 fn updates_are_atomic_during_ring_changes() {
     const EACH: u64 = 10_000;
     let store = store();

@@ -53,7 +53,7 @@ fn invalid_partition_sides_are_escaped() {
 
 /// Found by fuzzing: all data is cleared while clients write, and some writes are acknowledged after the clear.
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn clear_during_writes_passes_check() {
     #[rustfmt::skip]
     let bytes = [243, 212, 172, 218, 145, 148, 239, 57, 54, 222, 180, 57, 80, 167, 29, 148, 211, 22, 190, 52, 150, 97, 138, 14, 64, 167, 205, 164, 232, 50, 87, 219, 195, 18, 63, 5, 209, 202, 165, 46, 249, 103, 154, 22, 30, 155, 186, 30, 91, 19, 205, 56, 227, 161, 250, 181, 8, 214, 144, 57, 136, 182, 10, 24, 163, 180, 83, 155, 243, 33, 32, 28, 17, 66, 200, 251];
@@ -71,16 +71,19 @@ proptest! {
     #![proptest_config(cases(8_000))]
 
     #[test]
+    #[ignore = "slow"]
     fn any_line_parses_consistently(line in line()) {
         grammar::judge(line.as_bytes());
     }
 
     #[test]
+    #[ignore = "slow"]
     fn any_log_is_refused_or_reopens_identically(bytes in bytes(400)) {
         log_records::judge(&bytes);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn any_message_is_refused_or_valid(bytes in bytes(120)) {
         messages::judge(&bytes);
     }

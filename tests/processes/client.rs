@@ -308,6 +308,7 @@ fn admin_commands_work_on_live_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn live_removal_output_matches_simulator() {
     let mut world = World::new();
     let nodes = world.cluster(4);
@@ -405,6 +406,7 @@ fn rejected_multi_node_commands_change_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partial_repair_is_reported() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -424,6 +426,7 @@ fn partial_repair_is_reported() {
 
 /// Two of three voters are dead, so no leader can be elected until the operator names both.
 #[test]
+#[ignore = "slow"]
 fn forced_removal_replaces_lost_majority() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -465,6 +468,7 @@ fn forced_removal_replaces_lost_majority() {
 
 /// The survivor that is asked need not become a voter, and the other learns of the appointment by gossip.
 #[test]
+#[ignore = "slow"]
 fn forced_removal_reaches_every_survivor() {
     let mut world = World::new();
     let nodes = world.cluster(4);

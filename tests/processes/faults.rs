@@ -24,7 +24,7 @@ use super::world::{self, Client, Links, Node, SmallDisk, World};
 
 /// `KVSIM_SECONDS` sets how long faults are injected. `KVSIM_SEED` reuses a printed seed.
 #[test]
-#[ignore = "takes two minutes and more"]
+#[ignore = "slow"]
 fn history_is_linearizable_under_random_faults() {
     let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let seed = number("KVSIM_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));

@@ -7,7 +7,7 @@ use std::thread;
 use super::world::{self, Client, Node, World};
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn join_and_leave_under_load_fail_nothing() {
     let mut world = World::new();
     let nodes = world.cluster(3);
@@ -60,7 +60,7 @@ fn write_and_read(client: usize, nodes: &[Node], is_over: &AtomicBool, done: &At
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn killed_node_catches_up_under_load() {
     killed_amid(3_000);
 }
@@ -68,7 +68,7 @@ fn killed_node_catches_up_under_load() {
 /// The killed node misses more writes than the other two keep hints for, so anti-entropy has to copy the rest.
 /// `KVSIM_WRITES` sets the number of writes.
 #[test]
-#[ignore = "takes a minute and more"]
+#[ignore = "slow"]
 fn killed_node_catches_up_after_hint_overflow() {
     let count = std::env::var("KVSIM_WRITES").map_or(100_000, |count| count.parse().unwrap());
     killed_amid(count);

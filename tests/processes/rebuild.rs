@@ -18,6 +18,7 @@ fn await_rebuilt(world: &World, node: Node, key: &str) {
 
 /// Each node loses its files in another way. All three in turn can only be rebuilt if each gets its vote back.
 #[test]
+#[ignore = "slow"]
 fn all_nodes_are_rebuilt_in_turn() {
     let mut world = World::new();
     let nodes = world.cluster(3);

@@ -18,6 +18,7 @@ use crate::campaign::dependencies::{ObservedTransaction, find_isolation_anomaly}
 
 /// Each node is killed in turn, while it coordinates transactions.
 #[test]
+#[ignore = "slow"]
 fn transactions_survive_killed_coordinators() {
     let mut world = World::new();
     let nodes = world.cluster(3);

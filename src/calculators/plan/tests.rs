@@ -17,6 +17,7 @@ fn assert_same(plan: &Findings, report: &RingChangeReport) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn plan_agrees_with_addnode_and_removenode() {
     let mut cluster = session();
     let plan = ask_about(&cluster, "plan addnode --weight 1.5 --bandwidth 1KB/s");
@@ -64,6 +65,7 @@ fn more_vnodes_narrow_interval_around_same_mean() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_ring_has_only_a_mean() {
     let findings = ask_about(&cluster_of(12), "plan addnode --vnodes 4096");
     assert!(cells(&findings.tables[0], "moved_99")[0].is_null());

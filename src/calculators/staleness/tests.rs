@@ -74,6 +74,7 @@ fn read_strategy_sets_the_tail() {
 /// The cluster's metrics time requests at their coordinators, as the model does. With 12 nodes, few coordinators are
 /// replicas of the key.
 #[test]
+#[ignore = "slow"]
 fn compare_agrees_with_clients() {
     for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
         let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
@@ -112,6 +113,7 @@ fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
 
 /// The pauses end before kvsim resends a write.
 #[test]
+#[ignore = "slow"]
 fn write_tail_agrees_with_clients() {
     for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
         let (predicted, measured, _) = write_p99(PAUSES, level, row);

@@ -63,7 +63,7 @@ fn empty_cluster_opens() {
 
 /// Adds and removes nodes with a crash at every disk step, and again at every step of the next start.
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn format_matches_logs_after_any_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     live(Arc::clone(&whole) as Arc<dyn Disk>, &assert_noted).unwrap();

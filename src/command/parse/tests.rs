@@ -104,6 +104,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn arbitrary_arguments_parse_or_give_usage_error(
         spec in 0..grammar::SPECS.len(),
         words in proptest::collection::vec("(--)?[a-z0-9.=-]{0,8}|--(ttl|via|consistency|weight|data|yes|force|node|kind)(=?[0-9a-z]{0,3})?|\\PC{0,6}", 0..6),

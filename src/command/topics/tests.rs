@@ -32,6 +32,7 @@ fn command_help_includes_matching_topic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn examples_run_on_new_cluster() {
     use crate::cluster::{Backing, Cluster, ClusterConfig};
     for topic in TOPICS.iter() {

@@ -133,21 +133,21 @@ fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image:
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn acked_writes_survive_kill() {
     crash_everywhere(SyncPolicy::Never, 1, MemoryDisk::after_kill);
     crash_everywhere(SyncPolicy::Interval, 3, MemoryDisk::after_kill);
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn synced_writes_survive_power_loss() {
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss);
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss_keeping_names);
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn written_data_survives_reboot() {
     crash_everywhere_and_boot(SyncPolicy::Never, 3, 2, MemoryDisk::after_kill);
     crash_everywhere_and_boot(SyncPolicy::Interval, 5, 2, MemoryDisk::after_kill);
@@ -206,7 +206,7 @@ fn server_removal_is_crash_atomic() {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn reopen_resolves_join_stuck_on_full_disk() {
     let (mut kept, mut joined) = (0, false);
     for room in (0..).step_by(25) {
@@ -316,6 +316,7 @@ fn assert_all_or_nothing(store: &KeyValueStore, result: &Result<(), embedded::Er
 }
 
 #[test]
+#[ignore = "slow"]
 fn transaction_is_crash_atomic() {
     for step in 0.. {
         let (store, faulty, memory) = store_for_transaction();
@@ -337,6 +338,7 @@ fn transaction_is_crash_atomic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transaction_is_atomic_on_a_full_disk() {
     for room in (0..).step_by(150) {
         let (store, faulty, memory) = store_for_transaction();
@@ -439,6 +441,7 @@ fn full_disk_does_not_hide_power_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_merge_is_repeated() {
     for step in 0.. {
         let memory = half_lost();
@@ -493,7 +496,7 @@ fn merge_only_after_possible_data_loss() {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn recovery_survives_second_crash() {
     // The join of `c` is cut off half-way; then so is its recovery, at every step.
     let scene = |crash: u64| {
@@ -626,7 +629,7 @@ fn come_and_go(disk: Arc<dyn Disk>) -> Result<(), Error> {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "slow"]
 fn format_matches_servers_after_any_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     come_and_go(Arc::clone(&whole) as Arc<dyn Disk>).unwrap();

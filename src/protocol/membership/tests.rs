@@ -56,14 +56,9 @@ fn assert_crash_is_detected(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn crash_is_detected_within_bound() {
     assert_crash_is_detected(0..1_000);
-}
-
-#[test]
-#[ignore = "20,000 seeds: a minute"]
-fn crash_is_detected_within_bound_many_seeds() {
-    assert_crash_is_detected(1_000..21_000);
 }
 
 /// MEM-2: no node is suspected while message loss stays within what the bounds allow.
@@ -80,6 +75,7 @@ fn healthy_nodes_are_never_suspected() {
 /// MEM-2: a node pauses for longer than a conviction takes, and suspects no peer when it resumes. Peers may suspect it,
 /// but accept it again.
 #[test]
+#[ignore = "slow"]
 fn paused_observer_does_not_suspect_peers() {
     for seed in 0..100 {
         let mut world = World::settled(seed, 5);
@@ -155,6 +151,7 @@ fn one_way_cut_causes_no_suspicion() {
 
 /// MEM-4: the liveness part.
 #[test]
+#[ignore = "slow"]
 fn views_converge_after_heal_within_bound() {
     for seed in 0..1_000 {
         let mut rng = Rng::from_seed(seed);
@@ -279,6 +276,7 @@ fn gossip_spreads_epochs() {
 
 /// Kills 10 of 100 nodes at once.
 #[test]
+#[ignore = "slow"]
 fn mass_failure_is_detected_within_bound() {
     let mut world = World::settled(12, 100);
     for victim in 1..=10 {
@@ -294,6 +292,7 @@ fn mass_failure_is_detected_within_bound() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_partition_heals_within_bound() {
     let mut world = World::settled(13, 100);
     world.partition(&nodes(1..=50), &nodes(51..=100));
@@ -317,6 +316,7 @@ fn heal_does_not_kill_reachable_peers() {
 
 /// Injects all kinds of faults, then heals them. The world checks the safety invariants at every step.
 #[test]
+#[ignore = "slow"]
 fn views_converge_after_random_faults() {
     for seed in 0..500 {
         let mut rng = Rng::from_seed(seed);
@@ -390,5 +390,15 @@ fn partial_digest_states_its_id_range() {
         membership.on_time(membership.wake_at(), &mut || 1, &mut out);
         let head = Gossip::decode(NodeId(1), &out.messages[0].1, &mut Vec::new()).unwrap().head;
         assert_eq!((head.first.0, head.last.0), covered);
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: .ci/run-long has it"]
+    fn crash_is_detected_within_bound_many_seeds() {
+        assert_crash_is_detected(1_000..21_000);
     }
 }

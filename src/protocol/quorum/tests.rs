@@ -71,6 +71,7 @@ fn walk(tally: &Tally, sets: &[Need], choices: &[Vote], votes: &mut Vec<Vote>, l
 
 /// Every pair of sets of at most three nodes, up to renaming: sizes and overlap; every need up to one too many.
 #[test]
+#[ignore = "slow"]
 fn small_sets_match_naive_tally() {
     let mut seen = 0;
     for old in 0..=3u32 {

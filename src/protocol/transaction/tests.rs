@@ -243,6 +243,7 @@ fn run_schedule(seed: u64) -> Vec<Client> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_schedules_are_strictly_serializable() {
     for seed in 0..30_000 {
         let clients = run_schedule(seed);

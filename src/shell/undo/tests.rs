@@ -83,6 +83,7 @@ const LINES: [&str; 22] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn replay_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
@@ -219,6 +220,7 @@ fn failed_replay_changes_nothing() {
 
 /// A command that is left out of the undo log must change nothing: `check` once did.
 #[test]
+#[ignore = "slow"]
 fn replay_is_exact_after_every_example() {
     let others = ["load", "dump", "demo", "benchmark", "lesson", "save", "source"];
     for spec in crate::command::grammar::SPECS.iter().filter(|spec| !others.contains(&spec.name)) {

@@ -136,6 +136,7 @@ fn e101_store_opens_with_restored_format_file() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e102_node_without_segment_recovers() {
     let remove_first = |workspace: &Workspace| {
         workspace.merge();
@@ -145,6 +146,7 @@ fn e102_node_without_segment_recovers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e102_returned_segment_completes_log() {
     let workspace = Workspace::new();
     workspace.merge();
@@ -242,6 +244,7 @@ fn e106_another_directory_opens() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn e107_node_with_bad_merge_recovers() {
     let damage_merged = |workspace: &Workspace| {
         workspace.merge();

@@ -183,6 +183,7 @@ fn operation_without_faults_is_fast_and_asks_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn short_fault_excuses_no_timeout() {
     let is_excused = |fault: fn(&mut Cluster), lasts: Time| {
         let (mut cluster, mut answer) = decided(put(), |_, _, _| {});

@@ -45,6 +45,7 @@ fn read_of_unwritten_value_is_detected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn overwrites_take_bounded_memory() {
     let mut acks = AckHistory::default();
     let mut write = entry(0, Some("1"));

@@ -66,6 +66,7 @@ fn act() -> impl Strategy<Value = Act> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn queue_matches_sorted_list(acts in prop::collection::vec(act(), 1..600)) {
         let (mut queue, mut list, mut ids) = (EventQueue::new(), List::default(), Vec::new());
         for act in acts {

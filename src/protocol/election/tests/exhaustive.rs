@@ -228,6 +228,7 @@ fn led() -> State {
 
 /// Explores every state of one campaign with a crash at any point.
 #[test]
+#[ignore = "slow"]
 fn campaign_with_crash_is_safe() {
     let (states, leaders, _) = explore(State::new(), (1, 1, 0), MOST);
     assert!(states < MOST && leaders == 1, "{states} states, {leaders} leaders");
@@ -244,6 +245,7 @@ fn competing_campaigns_are_safe() {
 
 /// Explores the event orders of a campaign during a proposal, up to the state limit.
 #[test]
+#[ignore = "slow"]
 fn campaign_during_proposal_is_safe() {
     let (states, leaders, commits) = explore(led(), (1, 0, 1), MOST);
     assert!((leaders, commits) == (2, 1), "{states} states, {leaders} leaders, {commits} commits");

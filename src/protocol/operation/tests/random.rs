@@ -27,6 +27,7 @@ proptest! {
 
     /// KV-2 to KV-6, KV-11 and MOVE-1, whatever the network, the disks, the clocks and the ring do.
     #[test]
+    #[ignore = "slow"]
     fn invariants_hold_under_all_faults(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {
         World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run();
     }
@@ -38,6 +39,7 @@ proptest! {
     /// KV-12: ring changes, stale coordinators and reordering alone fail no operation, and no operation waits for a
     /// timer.
     #[test]
+    #[ignore = "slow"]
     fn operations_succeed_without_faults(choices in choices(600), rings in 0..8u8, (reads, writes) in levels()) {
         World::new(Choices::new(choices), Faults::None, some_rings(rings), reads, writes).run();
     }

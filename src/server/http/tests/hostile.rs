@@ -420,6 +420,7 @@ fn trickled_request_times_out() {
 
 /// The value is larger than the socket buffers.
 #[test]
+#[ignore = "slow"]
 fn slow_reader_is_disconnected() {
     let server = quick();
     server.fake.hold("large", vec![1; 64 << 20]);

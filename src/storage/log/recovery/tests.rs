@@ -113,6 +113,7 @@ fn truncated_closed_segment_is_refused() {
 /// WAL-5 for every bit. The log is refused if the bit is in the header, or if a later record shows that the damaged
 /// record was synced.
 #[test]
+#[ignore = "slow"]
 fn bit_flip_is_truncated_unless_synced() {
     for syncs in [&[][..], &[5, 9], &[3, 6, 12]] {
         let disk = written(12, 1 << 20, syncs);

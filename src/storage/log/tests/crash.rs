@@ -91,6 +91,7 @@ fn crash_after_restart_keeps_durable_prefix() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn torn_and_garbage_tails_are_truncated() {
     for seed in 0..6 {
         let mut random = random_stream(seed);

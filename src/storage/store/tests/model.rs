@@ -412,6 +412,7 @@ proptest! {
 
     /// The histories include merges, kills and power losses.
     #[test]
+    #[ignore = "slow"]
     fn store_matches_model(actions in prop::collection::vec(action(), 0..250)) {
         let mut machine = Machine::new();
         for action in actions {

@@ -71,6 +71,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn slots_match_btree_map(actions in prop::collection::vec(action(), 0..200)) {
         let keys = twins();
         let (mut slots, mut naive) = (Slots::default(), BTreeMap::new());

@@ -147,6 +147,7 @@ fn repeated_damage_gets_numbered_copies() {
 /// After a crash at any step, the log is either refused or opens with its loss recorded. It never opens as intact. The
 /// original bytes remain, possibly under another name.
 #[test]
+#[ignore = "slow"]
 fn crash_keeps_data_and_loss_marker() {
     let bad_header = {
         let disk = durable(&written(18, 400, &[]));
