@@ -57,42 +57,6 @@ enum Kind {
     Scene(fn(u64) -> Vec<String>),
 }
 
-/// What `.ci/test-planted-bugs core` looks for.
-const CORE: [Bug; 32] = [
-    Bug::B01,
-    Bug::B02,
-    Bug::B05,
-    Bug::B09,
-    Bug::B10,
-    Bug::B15,
-    Bug::B18,
-    Bug::B21,
-    Bug::B22,
-    Bug::B27,
-    Bug::B28,
-    Bug::B33,
-    Bug::L11,
-    Bug::L13,
-    Bug::L14,
-    Bug::L15,
-    Bug::L16,
-    Bug::L17,
-    Bug::L18,
-    Bug::L19,
-    Bug::L20,
-    Bug::L21,
-    Bug::L22,
-    Bug::L23,
-    Bug::L24,
-    Bug::L25,
-    Bug::L30,
-    Bug::L31,
-    Bug::L32,
-    Bug::L40,
-    Bug::L41,
-    Bug::L42,
-];
-
 fn search(bug: Bug) -> Search {
     let runs = |profile: Profile, ops, most| {
         Search::Runs(Runs { name: profile.name(), kind: Kind::Campaign(profile, ops), most })
@@ -181,7 +145,6 @@ fn each_bug_is_caught_by_its_check() {
     let wanted = env::var("KVSIM_PLANTED").unwrap_or_else(|_| "all".to_owned());
     let is_wanted = |bug: &Bug| match wanted.as_str() {
         "all" => true,
-        "core" => CORE.contains(bug),
         names => names.split(',').any(|name| name == bug.name()),
     };
     println!("{:4} {:8} {:16} {:>6} {:>5}  {}", "bug", "check", "found by", "seeds", "green", "what it does");
@@ -310,7 +273,10 @@ fn in_test(bug: Bug, name: &str) -> Found {
         env::var("KVSIM_UNIT_TESTS").expect("the program of the library's tests, as .ci/test-planted-bugs gives it");
     let run = |planted: Option<Bug>| {
         let mut command = Command::new(&program);
-        command.args(["--exact", name]).env_remove("KVSIM_BUG").env("PROPTEST_FAILURE_PERSISTENCE", "off");
+        command
+            .args(["--include-ignored", "--exact", name])
+            .env_remove("KVSIM_BUG")
+            .env("PROPTEST_FAILURE_PERSISTENCE", "off");
         if let Some(bug) = planted {
             command.env("KVSIM_BUG", bug.name());
         }

@@ -133,14 +133,15 @@ fn password_comes_from_the_environment() {
 }
 
 #[test]
-#[ignore = "needs etcd, Redis and a build with TLS: .ci/test-engines runs it"]
+#[cfg(feature = "tls")]
+#[ignore = "needs etcd and Redis: .ci/test-engines runs it"]
 fn tls_needs_a_trusted_certificate() {
     let files = "--tls-cert-file server.crt --tls-key-file server.key --tls-auth-clients no";
     let redis = Server::start("rediss", &format!("{CERTIFICATES} redis-server --port 0 --tls-port PORT {files}"));
     let etcd = Server::etcd("etcds", "https", "--cert-file server.crt --key-file server.key");
     for server in [redis, etcd] {
         let run = |authority| {
-            let mut command = assert_cmd::Command::new(std::env::var_os("KVSIM_WITH_TLS").unwrap());
+            let mut command = assert_cmd::Command::new(env!("CARGO_BIN_EXE_kvsim"));
             command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "put a 1; get a"]);
             Run::of(command.env("SSL_CERT_FILE", server.folder.path().join(authority)))
         };
