@@ -21,7 +21,7 @@ use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_labe
 pub fn answer(context: &QueryContext<'_>, cluster: &Cluster) -> Result<Findings, CommandError> {
     let change = PlannedChange::read(context, cluster)?;
     let bandwidth = read_bandwidth(context.query)?;
-    let data = DataVolume::read(context)?;
+    let data = DataVolume::read(context, &change.down)?;
     let vnodes = change.layout.vnodes(context, &[8, 32, 128])?;
 
     let mut samples = Vec::new();
@@ -55,6 +55,9 @@ pub fn answer(context: &QueryContext<'_>, cluster: &Cluster) -> Result<Findings,
     }
     if !change.down.is_empty() {
         remarks.push(format!("Nodes that are down send nothing: {}.", change.down.join(" ")));
+    }
+    if change.down.len() as u64 >= default_copies(context).min(nodes) {
+        remarks.push("No figure counts the keys whose replicas are all down.".to_owned());
     }
 
     Ok(Findings {
@@ -273,10 +276,13 @@ struct DataVolume {
 }
 
 impl DataVolume {
-    fn read(context: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
+    fn read(context: &QueryContext<'_>, down: &[String]) -> Result<DataVolume, CommandError> {
         let keys = context.key_sizes()?;
         if keys.is_empty() {
-            return context.refuse("the cluster holds no keys", "write some: fill 1000");
+            return match down.first() {
+                Some(node) => context.refuse("no node that is up holds a key", format!("restart {node}")),
+                None => context.refuse("the cluster holds no keys", "write some: fill 1000"),
+            };
         }
         Ok(DataVolume { keys })
     }

@@ -110,3 +110,16 @@ fn save_into_data_directory_is_rejected() {
     assert!(program("--data-dir data -c count", folder.path()).status.success());
     assert!(text(&program("balance --save data/a.svg", folder.path()).stderr).contains("inside the data directory"));
 }
+
+#[test]
+fn plan_says_that_it_misses_the_keys_of_dead_nodes() {
+    let plan = |faults| {
+        let commands = format!("fill 20; {faults}; plan addnode --vnodes 8 --bandwidth 1KB/s");
+        let output = crate::cli::run(&commands, &["--replicas", "2"]);
+        text(&output.stdout) + &text(&output.stderr)
+    };
+    let remark = "No figure counts the keys whose replicas are all down.";
+    assert!(!plan("kill node1").contains(remark));
+    assert!(plan("kill node1; kill node2").contains(remark));
+    assert!(plan("kill node1; kill node2; kill node3").contains("no node that is up holds a key\nhint: restart node1"));
+}
