@@ -9,6 +9,8 @@ use std::time::Duration;
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::command::wrap::fold;
+
 /// A line on standard error with the name of the work and its seconds so far. It goes when it is dropped.
 pub struct Spinner {
     _thread: Option<SideThread>,
@@ -53,7 +55,10 @@ impl ReleaseNote {
                 // The note takes the line of the spinner or the progress bar, which is drawn again below it.
                 let terminal = Term::buffered_stderr();
                 let _ = terminal.clear_line();
-                let _ = terminal.write_line("note: this is a debug build; cargo run --release is much faster");
+                let (_, width) = terminal.size();
+                for line in fold(NOTE, width.into(), "note: ".len()) {
+                    let _ = terminal.write_line(&line);
+                }
                 let _ = terminal.flush();
             }
         };
@@ -98,5 +103,6 @@ impl RunningCommand {
 
 const SPINNER_DELAY: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(200);
+const NOTE: &str = "note: this is a debug build; cargo run --release is much faster";
 /// Longer than a step of the demo or of a lesson should take.
 const NOTE_DELAY: Duration = Duration::from_secs(3);
