@@ -276,6 +276,8 @@ fn startup_errors_report_their_codes() {
     let in_use = world.refused(nodes[0].port, &[]);
     assert!(in_use.contains("KV-E144"), "{in_use}");
     let free = world::free_port();
+    let outside = world.refused(free, &["--join", "0.0.0.0:80"]);
+    assert!(outside.contains("nodes listen on localhost only"), "{outside}");
     let itself = world.refused(free, &["--join", &format!("127.0.0.1:{free}")]);
     assert!(itself.contains("KV-E145"), "{itself}");
     let nobody = world.refused(free, &["--join", &format!("127.0.0.1:{}", world::free_port())]);
