@@ -69,6 +69,17 @@ pub(crate) fn lost_tail(seed: u64) -> Vec<String> {
     verdict(cluster)
 }
 
+/// B25: a client reads through a node that has missed a write. In a campaign, KV-13 ends the seed before any read is stale.
+pub(crate) fn stale_minority(seed: u64) -> Vec<String> {
+    let mut cluster = three(seed, SyncPolicy::Interval);
+    let sides = [vec!["node1".to_owned(), "node2".to_owned()], vec!["node3".to_owned()]];
+    drop(cluster.put(b"key", b"old", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.partition(&sides, false));
+    drop(cluster.put(b"key", b"new", &via("node1")));
+    drop(cluster.get(b"key", &via("node3")));
+    verdict(cluster)
+}
+
 /// L14: a node is killed and started again while its slow disk still works on a commit.
 pub(crate) fn late_commit(seed: u64) -> Vec<String> {
     let mut cluster = three(seed, SyncPolicy::Always);
