@@ -125,6 +125,17 @@ fn absorb_counts_arrived_and_fresh_values() {
     );
 }
 
+/// The donor drops its copy after this reply, so a crash must not take the confirmed one.
+#[test]
+fn confirmation_waits_for_the_commit() {
+    let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 1));
+    let versions = [(key.clone(), entry.version)];
+    let absorbed = replica.absorb(Epoch(1), &[], &[(key, entry)]).unwrap();
+    assert!(matches!(replica.confirm(Epoch(1), &versions).unwrap().durability, Durability::Policy(_)));
+    replica.commit(absorbed.durability).unwrap();
+    assert_eq!(replica.confirm(Epoch(1), &versions).unwrap().durability, Durability::None);
+}
+
 #[test]
 fn new_owner_inherits_donor_promise() {
     let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 4));

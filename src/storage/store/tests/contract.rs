@@ -557,3 +557,14 @@ fn shard_digest_is_missing_while_a_value_can_expire() {
     put(&store, 1, &Entry { expires: Some(Time(9)), ..entry(2) });
     assert_eq!(digest(), None);
 }
+
+#[test]
+fn expiry_takes_only_its_own_version() {
+    let (store, _) = open(&MemoryDisk::new(), 4_096);
+    commit(&store, put(&store, 1, &entry(5)));
+    for other in [4, 6] {
+        assert_eq!(store.expire_value(&key(1), version(other)).unwrap(), None);
+    }
+    assert_eq!(get(&store, 1), Some(entry(5)));
+    assert!(store.expire_value(&key(1), version(5)).unwrap().is_some());
+}
