@@ -27,7 +27,7 @@
 use super::cache::{Cache, CacheIndex, CacheLimit};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
-use super::record::{HEADER_BYTES, LostData, RecordBody, format_of};
+use super::record::{HEADER_BYTES, LostData, Record, RecordBody, format_of};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
 use crate::types::sync::atomic::{AtomicU64, Ordering};
@@ -267,8 +267,15 @@ impl Store {
         Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
     }
 
-    /// Returns the newest entry of `key`, bypassing the cache and the counters.
+    /// Returns the newest entry of `key`, and changes nothing: not the cache, not a counter, not what the log has written.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
+        let shard = self.table.lock(key.token());
+        shard.current(key).map(|slot| entry_in(key, slot, |at| self.log.peek(at))).transpose()
+    }
+
+    /// Returns the newest entry of `key`, bypassing the cache and the counters. A staged entry is written first, so that
+    /// no other node gets an entry that this disk refuses.
+    fn newest(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
         shard.current(key).map(|slot| self.read_entry(key, slot)).transpose()
     }
@@ -457,18 +464,27 @@ impl Store {
     /// Returns the whole entry in `slot`, and reads the log if the slot does not have all of it. The caller holds the
     /// shard's lock.
     fn read_entry(&self, key: &Key, slot: Slot) -> Result<Entry, StorageError> {
-        if slot.tombstone && !slot.has_lineage {
-            return Ok(slot.entry(None));
-        }
-        match self.log.read(slot.at)?.body {
-            RecordBody::Version { key: found, entry } if found == *key && entry.version == slot.version => Ok(entry),
-            _ => misplaced(key, slot.at),
-        }
+        entry_in(key, slot, |at| self.log.read(at))
     }
 
     /// Returns the position to commit before an answer may depend on the record at `at`.
     fn staged(&self, at: Location) -> Option<LogPosition> {
         self.log.is_staged(at).then(|| at.into())
+    }
+}
+
+/// Returns the whole entry in `slot`. It calls `read` if the slot does not have all of it.
+fn entry_in(
+    key: &Key,
+    slot: Slot,
+    read: impl FnOnce(Location) -> Result<Record, StorageError>,
+) -> Result<Entry, StorageError> {
+    if slot.tombstone && !slot.has_lineage {
+        return Ok(slot.entry(None));
+    }
+    match read(slot.at)?.body {
+        RecordBody::Version { key: found, entry } if found == *key && entry.version == slot.version => Ok(entry),
+        _ => misplaced(key, slot.at),
     }
 }
 

@@ -204,7 +204,7 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
 
     let mut stores = 0;
     let mut violations = Vec::new();
-    for (id, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
+    for (_, label, process) in world.running().filter(|(id, ..)| world.is_readable(*id)) {
         next_step()?;
         stores += 1;
         match process.replica().store().verify() {
@@ -213,8 +213,6 @@ fn check_stores(world: &World, report: &mut CheckReport, next_step: NextStep<'_>
                 let found = found.iter().filter_map(|violation| violation.split_once(' '));
                 violations.extend(found.map(|(invariant, how)| format!("{invariant} {label}: {how}")));
             }
-            // `verify` first writes what is staged, and an injected disk fault has hit that write.
-            Err(_) if !world.is_readable(id) => report.notes.push(failed_log(label)),
             Err(error) => {
                 let subject = format!("{label}: rereads its log");
                 violations.push(violation("WAL-3", subject, format!("an error ({error})"), "an intact log"));

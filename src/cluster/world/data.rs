@@ -191,8 +191,8 @@ impl World {
         self.held_of(node, key).map(|(version, _)| version)
     }
 
-    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged: reading it would
-    /// write it early, and so change what a crash takes.
+    /// Returns `None` if the node is down or cannot read its log. Also if the entry is only staged, so that a kill
+    /// would take it.
     pub(crate) fn entry_at(&self, node: NodeId, key: &Key) -> Option<Option<Entry>> {
         if self.held_of(node, key).is_some_and(|(_, is_written)| !is_written) {
             return None;

@@ -3,9 +3,9 @@
 use std::mem;
 
 use super::segments::Segment;
-use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy, files};
+use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy, decode_whole, files};
 use crate::storage::disk::DiskFile;
-use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, RecordBody, SegmentHeader};
+use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, Record, RecordBody, SegmentHeader};
 use crate::storage::{StorageError, lock, try_lock};
 use crate::types::sync::Arc;
 use crate::types::sync::atomic::Ordering;
@@ -148,6 +148,60 @@ impl Log {
         // A copy of the end, so that the writer is not locked during the sync.
         let end = lock(&self.writer).end.clone();
         self.sync_upto(&end)
+    }
+
+    /// Like [`Log::read`], but a staged record stays staged. Writing it early would change what a crash takes.
+    pub fn peek(&self, at: Location) -> Result<Record, StorageError> {
+        let staged = self.with_staged(|parts| {
+            let (segment, bytes) = parts.iter().find(|(segment, _)| segment.ordinal == at.segment)?;
+            let start = at.offset.checked_sub(segment.bytes)?;
+            Some(decode_whole(&bytes[start as usize..][..at.length as usize], segment, at))
+        });
+        staged.unwrap_or_else(|| self.read(at))
+    }
+
+    /// Like [`Log::read_each`], but staged records stay staged.
+    pub fn peek_each(&self, locations: &[Location], visit: &mut dyn FnMut(Record)) -> Result<(), StorageError> {
+        let written = LogPosition(self.written.load(Ordering::Acquire));
+        let (written, staged) = locations.split_at(locations.partition_point(|at| LogPosition::from(*at) <= written));
+        self.read_each(written, visit)?;
+        staged.iter().try_for_each(|at| self.peek(*at).map(&mut *visit))
+    }
+
+    /// Passes every record that is not written yet to `visit`, in order.
+    ///
+    /// # Errors
+    /// The log has failed, so that some of them may be gone.
+    pub fn scan_staged(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
+        self.check()?;
+        self.with_staged(|parts| {
+            for (mut segment, mut bytes) in parts.iter().cloned() {
+                while !bytes.is_empty() {
+                    let decoded = record::decode(bytes, segment.seed);
+                    let (record, length) =
+                        decoded.map_err(|error| StorageError::damaged(&segment.name, segment.bytes, error))?;
+                    visit(segment.allocate(length as u32), record);
+                    bytes = &bytes[length..];
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Calls `look` with the staged bytes of each segment. The segment's length is the offset at which they begin.
+    fn with_staged<T>(&self, look: impl FnOnce(&[(Segment, &[u8])]) -> T) -> T {
+        // With the writer locked, no batch is on its way from the buffer to the file.
+        let writer = lock(&self.writer);
+        let staging = lock(&self.staging);
+        // After a failed write, the buffer no longer begins where the file ends.
+        if self.check().is_err() {
+            return look(&[]);
+        }
+
+        let StagedBatch { bytes, rolls } = &staging.batch;
+        let starts = [(0, &writer.end.segment)].into_iter().chain(rolls.iter().map(|(start, next)| (*start, next)));
+        let ends = rolls.iter().map(|(start, _)| *start).chain([bytes.len()]);
+        look(&Vec::from_iter(starts.zip(ends).map(|((start, segment), end)| (segment.clone(), &bytes[start..end]))))
     }
 
     fn syncs_on_commit(&self) -> bool {

@@ -16,7 +16,7 @@ impl Store {
         // The ballot comes first: a put that this read misses must find it.
         self.put(epoch, &key.ballot(), &Entry::new(None, ballot, None))?;
         let floor = self.version(epoch, key)?.floor;
-        Ok(Lookup { found: self.peek(key)?, staged: None, floor })
+        Ok(Lookup { found: self.newest(key)?, staged: None, floor })
     }
 
     /// Returns the highest ballot that was prepared or accepted for `key`, or [`Version::ZERO`]. Call it after the put or
@@ -61,7 +61,7 @@ impl Store {
         // The log must not depend on the order of a hash table.
         keys.sort_unstable();
         for key in keys {
-            if let Some(entry) = self.peek(&key)?.and_then(|entry| entry.after_clear(cleared_before)) {
+            if let Some(entry) = self.newest(&key)?.and_then(|entry| entry.after_clear(cleared_before)) {
                 self.absorb(self.epoch(), &key, &entry)?;
             }
         }

@@ -36,7 +36,7 @@ impl Store {
         for key in keys {
             if let Some(transaction) = key.transaction() {
                 transactions.entry(transaction).or_default();
-            } else if let Some(intent) = self.peek(key)?.as_ref().and_then(Entry::intent) {
+            } else if let Some(intent) = self.newest(key)?.as_ref().and_then(Entry::intent) {
                 transactions.entry(intent.transaction).or_default().push(key.clone());
             }
         }

@@ -88,14 +88,15 @@ impl Store {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken may be left out.
-            if let Some(entry) = was_read(&key, slot).map_or_else(|| self.peek(&key), |entry| Ok(Some(entry)))? {
+            if let Some(entry) = was_read(&key, slot).map_or_else(|| self.newest(&key), |entry| Ok(Some(entry)))? {
                 entries.push((key, entry));
             }
         }
         Ok((entries, false))
     }
 
-    /// Calls `visit` with every entry, in the order of the log. It bypasses the cache, and no merge runs meanwhile.
+    /// Calls `visit` with every entry, in the order of the log. Like [`Store::peek`] it changes nothing. No
+    /// merge runs meanwhile.
     ///
     /// # Errors
     /// A record cannot be read.
@@ -121,7 +122,7 @@ impl Store {
             locations.extend(unknown.map(|(_, slot)| slot.at));
         }
         locations.sort_unstable_by_key(|at| LogPosition::from(*at));
-        self.log.read_each(&locations, &mut |record| match record.body {
+        self.log.peek_each(&locations, &mut |record| match record.body {
             RecordBody::Version { key, entry } => visit(key, entry),
             // The checksum was right, so this is a bug and no fault of the disk.
             _ => panic!("record {} should be an entry, but is a control record", record.sequence),
@@ -260,7 +261,7 @@ impl Store {
     fn remove_value(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
         let slot = self.table.lock(key.token()).current(key);
         let Some(slot) = slot.filter(|slot| slot.version == version) else { return Ok(None) };
-        let lineage = if slot.has_lineage { self.peek(key)?.and_then(|entry| entry.lineage) } else { None };
+        let lineage = if slot.has_lineage { self.newest(key)?.and_then(|entry| entry.lineage) } else { None };
         match self.absorb(epoch, key, &Entry { lineage, ..Entry::new(None, version, None) })? {
             PutResult::Applied { position, .. } => Ok(Some(position)),
             PutResult::Superseded { .. } => Ok(None),

@@ -13,22 +13,27 @@ use crate::storage::table::{Usage, digest_of, total_usage};
 use crate::types::Token;
 
 impl Store {
-    /// Reads the whole log again and compares it with the state in memory. It takes all locks. For checkers.
+    /// Reads the whole log again and compares it with the state in memory. It takes all locks, and changes nothing.
+    /// Nothing may be committed meanwhile. For checkers.
     ///
     /// Returns a sentence for each of the first 100 differences, which begins with the name of the invariant.
     ///
     /// # Errors
-    /// The log has failed or cannot be read. Staged records are written first.
+    /// The log has failed or cannot be read.
     pub fn verify(&self) -> Result<Vec<String>, StorageError> {
         let _merging = lock(&self.merging);
         let control = self.control();
         let shards: Vec<_> = self.table.lock_each().collect();
 
-        // The table has the staged records already, but the scan sees only written ones.
-        self.log.write()?;
         let mut log =
             NaiveReplay { entries: shards.iter().map(|_| KeyMap::default()).collect(), ..NaiveReplay::default() };
         self.log.scan(&mut |at, record| log.apply(&self.table, at, record.epoch, record.body))?;
+        // The table has the staged records already, but the files do not.
+        let mut has_staged = false;
+        self.log.scan_staged(&mut |at, record| {
+            has_staged = true;
+            log.apply(&self.table, at, record.epoch, record.body);
+        })?;
 
         let mut differences = Vec::new();
         let report = &mut |sentence: String| {
@@ -36,7 +41,7 @@ impl Store {
                 differences.push(sentence);
             }
         };
-        let check = StoreCheck { store: self, shards: &shards, log };
+        let check = StoreCheck { store: self, shards: &shards, log, has_staged };
         check.entries(report);
         check.floors(report);
         check.counts(report);
@@ -156,6 +161,7 @@ struct StoreCheck<'a> {
     store: &'a Store,
     shards: &'a [ShardGuard<'a>],
     log: NaiveReplay,
+    has_staged: bool,
 }
 
 impl StoreCheck<'_> {
@@ -269,7 +275,8 @@ impl StoreCheck<'_> {
 
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
-        for info in self.store.log.segments() {
+        // The count is exact only for a segment whose records are all written.
+        for info in self.store.log.segments().into_iter().filter(|info| info.closed || !self.has_staged) {
             let segment = info.segment;
             let held = control.hidden_bytes(&info, &entries);
             let logged = of_segment(&self.log.hidden, &info);
@@ -282,8 +289,8 @@ impl StoreCheck<'_> {
     /// Checks what every replay assumes: of two records with the same key and version, the later one wins.
     fn ties(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
         for (old, new) in &self.log.ties {
-            let old = self.store.log.read(*old)?.body;
-            let new = self.store.log.read(*new)?.body;
+            let old = self.store.log.peek(*old)?.body;
+            let new = self.store.log.peek(*new)?.body;
             if let (RecordBody::Version { entry: old, .. }, RecordBody::Version { key, entry: new }) = (old, new)
                 && !new.supersedes(&old)
             {
@@ -310,7 +317,7 @@ impl StoreCheck<'_> {
             reached += 1;
             weight += limit.weight(&cached);
             let logged = match self.logged(key) {
-                Some(logged) if !logged.tombstone => Some(self.store.read_value(key, logged.at)?),
+                Some(logged) if !logged.tombstone => entry_in(key, *logged, |at| self.store.log.peek(at))?.value,
                 _ => None,
             };
             if logged != Some(cached) {

@@ -237,6 +237,27 @@ fn inherit_drops_entries_below_donor_floor() {
     assert_sound(&heir);
 }
 
+/// The staged records continue one segment and begin several more. A kill must take them, whoever has looked.
+#[test]
+fn looking_leaves_records_staged() {
+    let disk = MemoryDisk::new();
+    let (store, _) = open(&disk, 300);
+    commit(&store, put(&store, 0, &entry(1)));
+    let staged = Vec::from_iter((1..20).map(|number| (key(number), entry(number + 1))));
+    for (key, entry) in &staged {
+        store.put(store.epoch(), key, entry).unwrap();
+    }
+
+    for (key, entry) in &staged {
+        assert_eq!(store.peek(key).unwrap().as_ref(), Some(entry));
+    }
+    let mut entries = Vec::new();
+    store.each_entry(&mut |key, entry| entries.push((key, entry))).unwrap();
+    assert_eq!(entries[1..], staged);
+    assert_eq!(store.verify().unwrap(), [""; 0]);
+    assert_eq!(contents(&open(&disk.after_kill(), 300).0), [(key(0), entry(1))]);
+}
+
 /// The log has several segments, overwritten records, a value larger than one read, and a record that is only staged.
 #[test]
 fn each_entry_gives_the_same_as_pages() {
