@@ -41,7 +41,4 @@ pub use crate::storage::StorageError;
 pub use crate::types::{Condition, Diagnostic, ErrorCode, Expiry, Found, KeyChange, KeyWrite, Transaction};
 
 #[cfg(feature = "cli")]
-pub use {
-    backend::*, open_transactions::OpenTransactions, report::*, request::*, settings::ClusterSettings,
-    summary::StoredKeys,
-};
+pub use {backend::*, open_transactions::*, report::*, request::*, settings::ClusterSettings, summary::StoredKeys};

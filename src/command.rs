@@ -46,4 +46,4 @@ pub use parse::{ParsedCommand, parse};
 pub use response::{Milestone, ProgressFn, Response};
 
 pub use crate::types::escape;
-pub use transaction::not_in_transaction;
+pub use transaction::step_text;

@@ -1,18 +1,37 @@
 //! The transactions that a person has begun at the prompt, and not ended yet.
 
-use crate::types::TransactionDraft;
+use crate::types::{ErrorCode, TransactionDraft};
 
 /// The open transactions of a session. They are only notes of the client: no node knows of them before their commit.
 ///
 /// A backend keeps them, so that going back in time rewinds them too.
 #[derive(Debug, Default)]
 pub struct OpenTransactions {
-    /// Each with its name, the oldest first.
-    open: Vec<(String, TransactionDraft)>,
+    /// The oldest is first.
+    open: Vec<OpenTransaction>,
     /// The name of the one that commands on keys belong to.
     current: Option<String>,
     /// The number of those that were begun without a name.
     unnamed: u64,
+    changes: u64,
+}
+
+/// A transaction that has been begun.
+#[derive(Debug)]
+pub(crate) struct OpenTransaction {
+    pub name: String,
+    pub draft: TransactionDraft,
+    /// The first step that has failed. After one, the transaction can only be aborted.
+    pub failed_step: Option<FailedStep>,
+}
+
+/// A step of a transaction that has failed.
+#[derive(Clone, Debug)]
+pub struct FailedStep {
+    /// The step as a person would type it, escaped and shortened.
+    pub text: String,
+    /// The code of its error. Ctrl-C has none.
+    pub code: Option<ErrorCode>,
 }
 
 impl OpenTransactions {
@@ -23,7 +42,17 @@ impl OpenTransactions {
 
     /// Returns the names of all, the oldest first.
     pub fn names(&self) -> Vec<String> {
-        self.open.iter().map(|(name, _)| name.clone()).collect()
+        self.open.iter().map(|open| open.name.clone()).collect()
+    }
+
+    /// Returns the step that has spoiled the current transaction, if one has.
+    pub fn failed_step(&self) -> Option<&FailedStep> {
+        self.open[self.position(self.current()?)?].failed_step.as_ref()
+    }
+
+    /// Returns a number that grows whenever a transaction begins, changes, ends or becomes the current one.
+    pub fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Opens a transaction, and makes it the current one. Returns its name, or `None` if that is taken.
@@ -32,7 +61,8 @@ impl OpenTransactions {
         if self.position(&name).is_some() {
             return None;
         }
-        self.open.push((name.clone(), TransactionDraft::default()));
+        self.open.push(OpenTransaction { name: name.clone(), draft: TransactionDraft::default(), failed_step: None });
+        self.changes += 1;
         Some(self.current.insert(name).clone())
     }
 
@@ -41,26 +71,48 @@ impl OpenTransactions {
         let is_open = name.is_none_or(|name| self.position(name).is_some());
         if is_open {
             self.current = name.map(str::to_owned);
+            self.changes += 1;
         }
         is_open
     }
 
-    pub(crate) fn draft(&mut self, name: &str) -> Option<&mut TransactionDraft> {
-        let position = self.position(name)?;
-        Some(&mut self.open[position].1)
+    /// Returns the reads and writes of the current transaction.
+    pub(crate) fn draft(&self) -> Option<&TransactionDraft> {
+        Some(&self.open[self.position(self.current()?)?].draft)
+    }
+
+    /// Like [`OpenTransactions::draft`], to add a read or a write.
+    pub(crate) fn draft_mut(&mut self) -> Option<&mut TransactionDraft> {
+        self.current_mut().map(|open| &mut open.draft)
+    }
+
+    /// Spoils the current transaction, if there is one. It keeps the first step that has failed.
+    pub(crate) fn spoil(&mut self, step: FailedStep) {
+        if self.failed_step().is_none()
+            && let Some(open) = self.current_mut()
+        {
+            open.failed_step = Some(step);
+        }
     }
 
     /// Closes a transaction. If it was the current one, the newest of the others takes its place.
-    pub(crate) fn end(&mut self, name: &str) -> Option<TransactionDraft> {
-        let (_, draft) = self.open.remove(self.position(name)?);
+    pub(crate) fn end(&mut self, name: &str) -> Option<OpenTransaction> {
+        let ended = self.open.remove(self.position(name)?);
         if self.current() == Some(name) {
-            self.current = self.open.last().map(|(name, _)| name.clone());
+            self.current = self.open.last().map(|open| open.name.clone());
         }
-        Some(draft)
+        self.changes += 1;
+        Some(ended)
+    }
+
+    fn current_mut(&mut self) -> Option<&mut OpenTransaction> {
+        let position = self.position(self.current()?)?;
+        self.changes += 1;
+        Some(&mut self.open[position])
     }
 
     fn position(&self, name: &str) -> Option<usize> {
-        self.open.iter().position(|(open, _)| open == name)
+        self.open.iter().position(|open| open.name == name)
     }
 
     /// Returns `t1`, then `t2` and so on.

@@ -2,7 +2,9 @@
 
 use super::world::World;
 use super::{Cluster, ClusterConfig};
-use crate::api::{CopyState, Error, Fault, NodeReport, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys};
+use crate::api::{
+    CopyState, Error, Fault, NodeReport, OpenTransactions, Placement, ReplicaCopy, RingReport, StatsReport, StoredKeys,
+};
 use crate::types::{Key, NodeId, Time, Value, Version};
 
 impl Cluster {
@@ -19,6 +21,11 @@ impl Cluster {
     /// Returns the hosts, the network and the disks.
     pub(crate) fn world(&self) -> &World {
         &self.world
+    }
+
+    /// Returns the transactions of the prompt.
+    pub(crate) fn transactions(&self) -> &OpenTransactions {
+        &self.transactions
     }
 
     /// Returns the labels of all nodes, sorted.
@@ -112,7 +119,7 @@ impl Cluster {
                     && !world.are_partitioned(from, id)
             };
 
-            // Reading a version that is not in the log yet would write it, and so change the run.
+            // A version that is only staged would not survive a kill.
             let is_arriving = match held {
                 Some((_, is_written)) => !is_written,
                 None => writes.iter().any(is_sent),

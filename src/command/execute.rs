@@ -34,8 +34,8 @@ pub fn execute(
 }
 
 fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    if let Some(name) = transaction::owner_of(backend, &command) {
-        return transaction::access(backend, name, command);
+    if let Some(step) = transaction::step_of(backend, &command) {
+        return transaction::take_step(backend, step, command);
     }
     match command {
         Command::Transaction(command) => transaction::control(backend, command),

@@ -2,12 +2,16 @@
 //!
 //! A read goes to the cluster at once, and its result becomes a condition of the commit. A write waits for the commit. So an
 //! open transaction holds nothing, and one person can interleave several.
+//!
+//! A *step* is a command on keys, or a line that cannot be parsed. A step that fails *spoils* its transaction, as in
+//! PostgreSQL: later steps are refused, and the commit writes nothing. Otherwise the commit would apply half of the work.
 
 use super::grammar::TransactionCommand;
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::{
-    Backend, Diagnostic, Error, ErrorCode, KeyAction, KeyRequest, OpenTransactions, RequestOptions, TransactionReport,
+    Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
+    RequestOptions, TransactionReport,
 };
 use crate::types::{Entry, Key, KeyChange, KeyWrite, Time, Transaction, TransactionDraft, Value, Version};
 
@@ -26,29 +30,60 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             TransactionResponse::Switched { name, open: open.names() }
         }
         TransactionCommand::Abort { name } => {
-            let (name, transaction) = end(open, name)?;
+            let OpenTransaction { name, draft, .. } = end(open, name)?;
             let current = open.current().map(str::to_owned);
-            TransactionResponse::Aborted { name, writes: transaction.writes.len(), current }
+            TransactionResponse::Aborted { name, writes: draft.into_transaction().writes.len(), current }
         }
         TransactionCommand::Commit { name, options } => {
-            let (name, transaction) = end(open, name)?;
+            let (name, transaction) = end_for_commit(open, name)?;
             return commit(backend, name, transaction, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
             // Otherwise the commit would take effect, and only its explanation would be refused.
             backend.simulator()?;
-            let (name, transaction) = end(backend.open_transactions()?, name)?;
+            let (name, transaction) = end_for_commit(backend.open_transactions()?, name)?;
             return explain(backend, name, transaction, &options, verbose);
+        }
+        TransactionCommand::Fail(step) => {
+            open.spoil(step);
+            check_not_spoiled(open)?;
+            return Err(UsageError::NoTransaction { name: None, open: open.names() }.into());
         }
     };
     Ok(Response::Transaction(response))
 }
 
 /// Closes the transaction of this name, or else the current one.
-fn end(open: &mut OpenTransactions, name: Option<String>) -> Result<(String, Transaction), UsageError> {
+fn end(open: &mut OpenTransactions, name: Option<String>) -> Result<OpenTransaction, UsageError> {
     let chosen = name.clone().or(open.current().map(str::to_owned));
-    let ended = chosen.and_then(|name| open.end(&name).map(|draft| (name, draft.into_transaction())));
+    let ended = chosen.and_then(|name| open.end(&name));
     ended.ok_or_else(|| UsageError::NoTransaction { name, open: open.names() })
+}
+
+/// Closes a transaction, and returns its name and its request. Fails with E141 if it is spoiled.
+fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<(String, Transaction), CommandError> {
+    let OpenTransaction { name, draft, failed_step } = end(open, name)?;
+    match failed_step {
+        None => Ok((name, draft.into_transaction())),
+        Some(step) => {
+            let aborted = Diagnostic::new(ErrorCode::StepFailed, format!("{name} is aborted: {}", failure_of(&step)));
+            Err(Error::Relayed(aborted.unchanged().hint("begin again, and repeat all its steps")).into())
+        }
+    }
+}
+
+/// Fails with E141 if the current transaction is spoiled.
+fn check_not_spoiled(open: &OpenTransactions) -> Result<(), Error> {
+    let Some((name, step)) = open.current().zip(open.failed_step()) else { return Ok(()) };
+    let refused = Diagnostic::new(ErrorCode::StepFailed, format!("{name} takes no more steps: {}", failure_of(step)));
+    Err(Error::Relayed(refused.hint("abort, then begin again")))
+}
+
+fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
+    match code {
+        Some(code) => format!("its step '{text}' failed ({code})"),
+        None => format!("Ctrl-C stopped '{text}'"),
+    }
 }
 
 fn commit(
@@ -107,66 +142,114 @@ fn of_commit(name: &str, error: &Error) -> Error {
     })
 }
 
-/// Returns the name of the current transaction, if `command` reads or writes keys.
-pub(super) fn owner_of(backend: &mut impl Backend, command: &Command) -> Option<String> {
-    use Command as C;
-    let is_on_keys = matches!(command, C::Get { .. } | C::GetMany { .. } | C::Exists { .. } | C::Delete { .. })
-        || matches!(command, C::Put { .. } | C::PutMany { .. } | C::Change { .. })
-        || refused_name(command).is_some();
-    if is_on_keys { backend.open_transactions().ok()?.current().map(str::to_owned) } else { None }
+/// Returns the current transaction's name, and `command` as a person would type it, if that is one of its steps.
+pub(super) fn step_of(backend: &mut impl Backend, command: &Command) -> Option<(String, String)> {
+    let name = backend.open_transactions().ok()?.current()?.to_owned();
+    Some((name, step_text(command)?))
 }
 
-/// Returns the name of a command on keys that cannot be a part of a transaction.
-fn refused_name(command: &Command) -> Option<&'static str> {
-    Some(match command {
+/// Returns a command without its flags, if it reads or writes keys as a client. In a transaction, that makes it a step.
+///
+/// The match has no wildcard, so that a new command cannot run outside the current transaction unnoticed.
+#[rustfmt::skip]
+pub fn step_text(command: &Command) -> Option<String> {
+    use Command as C;
+    let typed = |name: &str, words: &mut dyn Iterator<Item = &[u8]>| {
+        let shown: String = words.take(MAX_STEP_WORDS).map(|word| format!(" {}", escape::abbreviated(word))).collect();
+        Some(format!("{name}{shown}{}", if words.next().is_some() { " .." } else { "" }))
+    };
+    let on_key = |name: &str, key: &[u8], value: Option<&[u8]>| typed(name, &mut [key].into_iter().chain(value));
+    match command {
+        C::Get { key, .. } => on_key("get", key, None),
+        C::Exists { key, .. } => on_key("exists", key, None),
+        C::Put { key, value, .. } => on_key("put", key, Some(value)),
+        C::Delete { key, .. } => on_key("del", key, None),
+        C::Change { key, change: KeyChange::Increment(by), .. } => on_key("incr", key, Some(by.to_string().as_bytes())),
+        C::Change { key, change: KeyChange::Write { value, .. }, .. } => {
+            on_key(if value.is_some() { "put" } else { "del" }, key, value.as_deref())
+        }
+        C::GetMany { keys, .. } => typed("mget", &mut keys.iter().map(Vec::as_slice)),
+        C::PutMany { pairs, .. } => typed("mput", &mut pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]])),
+
+        C::Fill { .. } | C::Load { .. } | C::Dump { .. } | C::Count | C::Keys { node: None } | C::ClearData { .. }
+        | C::ExplainGet { .. } | C::ExplainPut { .. } | C::ExplainChange { .. } => {
+            Some(refused_name(command).to_owned())
+        }
+
+        // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client can do.
+        C::Clients(_) | C::Keys { node: Some(_) } | C::Show | C::ShowNamed { .. } | C::Transaction(_)
+        | C::AddNode { .. } | C::RemoveNode { .. } | C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Repair
+        | C::Query(_) | C::Where { .. } | C::Nodes | C::Stats | C::Members { .. } | C::Leader | C::Ring { .. }
+        | C::Metrics | C::Events { .. } | C::Check { .. } | C::Kill { .. } | C::Restart { .. } | C::Fault(_)
+        | C::Advance { .. } | C::Step { .. } | C::Back { .. } | C::GoTo { .. } | C::Clock | C::Consistency { .. }
+        | C::Timing { .. } | C::History { .. } | C::Demo { .. } | C::Benchmark { .. } | C::Save { .. }
+        | C::Source { .. } | C::Lesson { .. } | C::Help { .. } | C::ClearScreen | C::Exit => None,
+    }
+}
+
+/// Returns the name of a step that is refused. A commit can check single keys, but not that a listing is unchanged.
+fn refused_name(command: &Command) -> &'static str {
+    match command {
         Command::Fill { .. } => "fill",
         Command::Load { .. } => "load",
         Command::Dump { .. } => "dump",
+        Command::Count => "count",
+        Command::Keys { .. } => "keys",
         Command::ClearData { .. } => "clear --data",
-        Command::ExplainGet { .. } | Command::ExplainPut { .. } | Command::ExplainChange { .. } => {
-            "explain of a single key"
-        }
-        _ => return None,
-    })
+        _ => "explain of a single key",
+    }
 }
 
-/// Returns E401 for a command that would act outside the current transaction.
-pub fn not_in_transaction(command: &'static str) -> CommandError {
-    let instead = "commit or abort first, or leave it open with switch".to_owned();
-    UsageError::NotHere { command, place: "a transaction", instead }.into()
-}
-
-/// Executes a command on keys in the transaction `name`. If it fails, it has added no write.
-pub(super) fn access(backend: &mut impl Backend, name: String, command: Command) -> Result<Response, CommandError> {
-    let mut member = InTransaction { backend, name: &name };
+/// Executes a step of the current transaction `name`. If it fails, the transaction is spoiled.
+pub(super) fn take_step(
+    backend: &mut impl Backend,
+    (name, text): (String, String),
+    command: Command,
+) -> Result<Response, CommandError> {
+    check_not_spoiled(backend.open_transactions()?)?;
     let is_quiet = matches!(command, Command::Get { quiet: true, .. });
-    let accesses = match command {
-        Command::Get { key, options, .. } | Command::Exists { key, options } => vec![member.get(key, &options)?],
-        Command::GetMany { keys, options } => {
-            keys.into_iter().map(|key| member.get(key, &options)).collect::<Result<_, _>>()?
+    match (InTransaction { backend }).access(command) {
+        Ok(accesses) => Ok(Response::Transaction(TransactionResponse::Accessed { name, accesses, is_quiet })),
+        Err(error) => {
+            backend.open_transactions()?.spoil(FailedStep { text, code: error.code() });
+            Err(error)
         }
-        Command::Put { key, value, options } => member.write(vec![(key, Some(value))], &options)?,
-        Command::PutMany { pairs, options } => {
-            member.write(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(), &options)?
-        }
-        Command::Delete { key, options } => member.write(vec![(key, None)], &options)?,
-        Command::Change { key, change, options } => vec![member.change(key, &change, &options)?],
-        other => return Err(not_in_transaction(refused_name(&other).unwrap_or("this command"))),
-    };
-    Ok(Response::Transaction(TransactionResponse::Accessed { name, accesses, is_quiet }))
+    }
 }
 
-/// A backend, and the name of one of its open transactions.
+/// A backend that has a current transaction.
 struct InTransaction<'a, B> {
     backend: &'a mut B,
-    name: &'a str,
 }
 
 impl<B: Backend> InTransaction<'_, B> {
-    fn draft(&mut self) -> Result<&mut TransactionDraft, Error> {
-        let Some(draft) = self.backend.open_transactions()?.draft(self.name) else {
-            unreachable!("the current transaction is open");
-        };
+    fn access(&mut self, command: Command) -> Result<Vec<KeyAccess>, CommandError> {
+        Ok(match command {
+            Command::Get { key, options, .. } | Command::Exists { key, options } => vec![self.get(key, &options)?],
+            Command::GetMany { keys, options } => {
+                keys.into_iter().map(|key| self.get(key, &options)).collect::<Result<_, _>>()?
+            }
+            Command::Put { key, value, options } => self.write(vec![(key, Some(value))], &options)?,
+            Command::PutMany { pairs, options } => {
+                self.write(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(), &options)?
+            }
+            Command::Delete { key, options } => self.write(vec![(key, None)], &options)?,
+            Command::Change { key, change, options } => vec![self.change(key, &change, &options)?],
+            other => {
+                let instead = "abort, and run it outside a transaction".to_owned();
+                let command = refused_name(&other);
+                return Err(UsageError::NotHere { command, place: "a transaction", instead }.into());
+            }
+        })
+    }
+
+    fn draft(&mut self) -> Result<&TransactionDraft, Error> {
+        let Some(draft) = self.backend.open_transactions()?.draft() else { unreachable!("{NO_CURRENT}") };
+        Ok(draft)
+    }
+
+    fn draft_mut(&mut self) -> Result<&mut TransactionDraft, Error> {
+        let Some(draft) = self.backend.open_transactions()?.draft_mut() else { unreachable!("{NO_CURRENT}") };
         Ok(draft)
     }
 
@@ -175,7 +258,7 @@ impl<B: Backend> InTransaction<'_, B> {
         if !self.draft()?.knows(key) {
             let options = RequestOptions { ttl: None, ..options.clone() };
             let read = self.backend.call(KeyRequest { key: key.clone(), action: KeyAction::Get, options })?.into_read();
-            self.draft()?.observe(key.clone(), read.value.zip(read.version), read.expires);
+            self.draft_mut()?.observe(key.clone(), read.value.zip(read.version), read.expires);
         }
         Ok(self.draft()?.get(key))
     }
@@ -191,7 +274,7 @@ impl<B: Backend> InTransaction<'_, B> {
         options: &RequestOptions,
     ) -> Result<Vec<KeyAccess>, CommandError> {
         if options.level.is_some() || options.via.is_some() {
-            let instead = "give it to commit, which makes the writes".to_owned();
+            let instead = "abort, begin again, and give it to commit, which makes the writes".to_owned();
             let command = "--consistency or --via";
             return Err(UsageError::NotHere { command, place: "a write of a transaction", instead }.into());
         }
@@ -225,7 +308,11 @@ impl<B: Backend> InTransaction<'_, B> {
 
     fn add(&mut self, key: Key, write: KeyWrite) -> Result<KeyAccess, Error> {
         let access = KeyAccess { key: key.bytes().to_vec(), value: write.value.clone(), is_write: true };
-        self.draft()?.write(key, write);
+        self.draft_mut()?.write(key, write);
         Ok(access)
     }
 }
+
+/// The words of a step that an error repeats.
+const MAX_STEP_WORDS: usize = 4;
+const NO_CURRENT: &str = "a step has a current transaction";

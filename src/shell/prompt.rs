@@ -14,8 +14,8 @@ use rustyline::error::ReadlineError;
 use super::editor::{LineEditor, PROMPT, typed_in};
 use super::session::{Flow, LineOrigin, Session};
 use super::{CtrlC, ShellError};
-use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::{ErrorCode, Time};
 
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
@@ -33,6 +33,7 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
             Err(ReadlineError::Eof) => return Ok(Flow::Exit),
             Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 session.output.note(NOT_UTF8);
+                session.drop_input("a line that is not UTF-8", Some(ErrorCode::Usage));
                 // The rest of the line must not run as a command of its own.
                 editor.discard_input()?;
                 continue;
@@ -61,11 +62,13 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
     }
 }
 
-/// Returns the prompt, with the name of the current transaction: `kvsim t1> `.
+/// Returns the prompt, with the name of the current transaction: `kvsim t1> `. As in psql, `!` marks a spoiled one.
 fn prompt(session: &mut Session) -> String {
     let prompt = if session.lesson.is_some() { "lesson> " } else { PROMPT };
-    match session.subject.transactions().and_then(|open| open.current()) {
-        Some(name) => prompt.replace('>', &format!(" {name}>")),
+    let Some(open) = session.subject.transactions() else { return prompt.to_owned() };
+    let mark = if open.failed_step().is_some() { "!" } else { "" };
+    match open.current() {
+        Some(name) => prompt.replace('>', &format!(" {name}{mark}>")),
         None => prompt.to_owned(),
     }
 }

@@ -3,6 +3,7 @@
 mod lesson;
 mod roles;
 mod source;
+mod steps;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,11 +20,13 @@ use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
+use crate::command::{
+    Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse, step_text,
+};
 use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
-use crate::types::Key;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::{ErrorCode, Key};
 
 /// The way to go on after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -242,6 +245,10 @@ impl Session {
         let context = LineContext { origin, ..LineContext::default() };
         self.interrupt.set(false);
         let flow = self.run(line, context)?;
+        // Ctrl-C discards all input behind the running command, and that may have steps.
+        if self.interrupt.is_set() {
+            self.drop_input(&escape::abbreviated(line), None);
+        }
 
         // The line may have written to the session's own cluster before it opened a lesson.
         let own = match &mut self.lesson {
@@ -261,7 +268,7 @@ impl Session {
     pub fn run(&mut self, line: &[u8], context: LineContext) -> io::Result<Flow> {
         let statements = match split::statements(line) {
             Ok(statements) => statements,
-            Err(error) => return self.refuse(&escape::abbreviated(line), None, error.into(), context),
+            Err(error) => return self.refuse_step(&escape::abbreviated(line), None, error.into(), context),
         };
 
         // `split::statements` has checked the whole line, so `flatten` drops no error.
@@ -294,12 +301,13 @@ impl Session {
         let asks_for_help =
             matches!(context.origin, LineOrigin::User | LineOrigin::Page) && text.eq_ignore_ascii_case("help");
         let flow = match parse(statement) {
-            Err(error) => self.refuse(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
+            Err(error) => self.refuse_step(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
-                self.refuse(&text, Some(parsed.spec.name), error, context)
+                let refuse = if steps::has_steps(&parsed.command) { Session::refuse_step } else { Session::refuse };
+                refuse(self, &text, Some(parsed.spec.name), error, context)
             }
             Ok(ParsedCommand { command: Command::Source { path }, .. }) => {
-                self.source(&path, context).or_else(|error| self.fail(Some("source"), error, context))
+                self.source(&path, context).or_else(|error| self.refuse_step(&text, Some("source"), error, context))
             }
             Ok(ParsedCommand { command: Command::Lesson { name: Some(name) }, .. })
                 if self.subject.simulated().is_some() =>
@@ -379,8 +387,13 @@ impl Session {
             simulated.record_command(&text);
         }
 
+        let step = if self.can_commit() { step_text(&parsed.command) } else { None };
         let stopwatch = self.is_timing.then(MonotonicClock::start);
         let Some(answer) = self.execute(parsed, text, context.origin).transpose() else { return Ok(Flow::Continue) };
+        // The executor spoils the transaction, but the step may have failed before it got there.
+        if let (Some(text), Err(error)) = (step, &answer) {
+            self.fail_step(&text, error.code());
+        }
         if let Some(simulated) = self.subject.simulated() {
             // After Ctrl-C the answer is not hidden, since its error is what stops the lesson.
             if context.is_quiet && !self.interrupt.is_set() {
@@ -457,10 +470,11 @@ impl Session {
         }
         // Only the user's own lines may ask a question or read the history.
         let mut editor = if origin == LineOrigin::User { self.editor.as_mut() } else { None };
+        let is_in_transaction = subject.transactions().is_some_and(|open| open.current().is_some());
         match (&mut parsed.command, &mut editor) {
             (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
-            // Without a terminal to ask on, the command refuses itself.
-            (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) => {
+            // Without a terminal to ask on, and in a transaction, the command refuses itself.
+            (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) if !is_in_transaction => {
                 let count = subject.keys_to_clear()?;
                 if !editor.confirm(&format!("Delete every key ({count}) on every node? [y/N] ")) {
                     output.notice("nothing was changed");
@@ -539,6 +553,9 @@ impl Session {
         } else {
             self.failures += 1;
             self.output.failure(name, &error, context.number);
+        }
+        if error.code() != Some(ErrorCode::StepFailed) {
+            self.note_if_spoiled();
         }
         Ok(if matches!(error, CommandError::Stopped { .. }) { Flow::Interrupted } else { Flow::Continue })
     }

@@ -8,16 +8,17 @@ use std::io;
 use self::branch::Branch;
 use super::demo::ChapterStep;
 use super::save::{SaveTarget, SessionExport};
-use super::undo::UndoLog;
+use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{Backend, Error, OpenReport, RequestOptions};
+use crate::api::{Backend, Error, FailedStep, OpenReport, RequestOptions};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
+use crate::command::grammar::TransactionCommand;
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
-use crate::command::{Command, CommandError, ParsedCommand, Response, escape, not_in_transaction};
+use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape};
 use crate::page::{self, svg};
 use crate::types::{Key, Level, Levels, Time};
 
@@ -104,7 +105,7 @@ impl SimSession {
         let ParsedCommand { spec, command, .. } = parsed;
         let is_for_script =
             !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
-        let before = self.cluster.event_hash();
+        let before = self.undo.logged();
         let was_complete = self.undo.unlogged() == 0;
         let answer = self.undo.execute(&mut self.cluster, text, command, &mut |at| out.progress(at, Response::Loaded));
         if was_complete && let Some(reach) = self.undo.reach() {
@@ -114,12 +115,8 @@ impl SimSession {
         }
 
         // A command that failed stays in the script, unless it was refused without any effect.
-        let was_refused = match answer {
-            Err(CommandError::Usage(_) | CommandError::File { .. }) => true,
-            Err(CommandError::Stopped { .. }) => self.cluster.stopped().0.is_none(),
-            _ => false,
-        };
-        if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
+        let was_refused = answer.as_ref().is_err_and(|error| is_refusal(error, &self.cluster));
+        if is_for_script && !(was_refused && self.undo.logged() == before) {
             self.script.push(text);
             if self.cluster.stopped().0.is_some() {
                 self.script.caveats.insert(format!("'{text}' was stopped, and the script runs it to its end"));
@@ -142,10 +139,20 @@ impl SimSession {
         answer
     }
 
+    /// Spoils the current transaction by a step that was never executed. `back` undoes that, and the script repeats it.
+    pub fn fail_step(&mut self, step: FailedStep) {
+        // The step may work in a script, or be cut short. As one word it is an unknown command, which fails everywhere.
+        let line = escape::quoted(format!("failed: {}", step.text).as_bytes());
+        self.script.push(&line);
+        let command = Command::Transaction(TransactionCommand::Fail(step));
+        drop(self.undo.execute(&mut self.cluster, &line, command, &mut |_| Ok(())));
+    }
+
     /// Reads every key of the history from all its replicas, and judges the history.
     pub fn check_history(&mut self, out: &mut Printer) -> Result<Response, CommandError> {
         if self.cluster.open_transactions()?.current().is_some() {
-            return Err(not_in_transaction("check --history"));
+            let instead = "commit or abort first, or leave it open with switch".to_owned();
+            return Err(UsageError::NotHere { command: "check --history", place: "a transaction", instead }.into());
         }
         let keys: Vec<Vec<u8>> = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
         // A write at level one may be on a single replica.

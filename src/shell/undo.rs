@@ -1,9 +1,9 @@
 //! Undo by replay: `back` and `goto`.
 //!
 //! A run follows from its seed, the files that it found and its commands. So kvsim reaches an earlier state by
-//! executing the commands before it again, on a new cluster. Commands that changed nothing are left out. A command that
-//! was stopped in the middle is stopped at the same place. After each command the event hash proves that the replay is
-//! exact.
+//! executing the commands before it again, on a new cluster. Commands that only look, and those that were refused before
+//! they reached the cluster, are left out. A command that was stopped in the middle is stopped at the same place. After
+//! each command the event hash proves that the replay is exact.
 //!
 //! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the
 //! session goes on with the old cluster and the old files.
@@ -21,11 +21,12 @@ use xxhash_rust::xxh3::Xxh3;
 use super::CtrlC;
 use crate::api::Fault;
 use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
+use crate::command::grammar::TransactionCommand;
 use crate::command::numbers::{counted, duration_literal};
-use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
+use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat, step_text};
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
-use crate::types::Time;
+use crate::types::{ErrorCode, Time};
 
 /// The commands that have changed a session's cluster.
 #[derive(Default)]
@@ -55,12 +56,13 @@ struct UnloggedCommands {
     since: Time,
 }
 
-/// A command that changed something.
+/// A command that a replay must repeat.
 #[derive(Clone)]
 pub struct UndoEntry {
     /// The command as it was typed.
     text: String,
     command: Command,
+    effect: Effect,
     /// The hash of the file that it loaded.
     file: Option<u64>,
     /// The point at which it was stopped.
@@ -72,12 +74,32 @@ pub struct UndoEntry {
     position: u64,
 }
 
+/// The effect of a logged command, as `back` sees it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// It has changed the cluster or a transaction, even if it failed. `back` counts these.
+    Change,
+    /// It has only read keys. That takes time, and changes caches.
+    Read,
+    /// The cluster has refused it at once. That may show in counters and in the history.
+    None,
+}
+
 impl UndoEntry {
     /// Returns the entry of a command that has just ended on `cluster`.
     fn new(cluster: &Cluster, text: &str, command: Command, began: Time) -> UndoEntry {
         let hash = cluster.event_hash();
         let position = cluster.transcript_position();
-        UndoEntry { text: text.to_owned(), command, file: None, stop: None, began, hash, position }
+        UndoEntry {
+            text: text.to_owned(),
+            command,
+            effect: Effect::Change,
+            file: None,
+            stop: None,
+            began,
+            hash,
+            position,
+        }
     }
 
     /// Returns the memory that it takes. Its command holds the words of its text once more.
@@ -123,25 +145,34 @@ impl UndoLog {
 
         let began = cluster.now();
         let hash_before = cluster.event_hash();
-        let is_dump = matches!(command, Command::Dump { .. });
+        let changes_before = cluster.transactions().changes();
         let file = if let Command::Load { path, .. } = &command { hash_of(path) } else { None };
         cluster.begin_command(None);
         let answer = execute(cluster, command.clone(), progress);
-        if is_inspection(&command) {
-            return answer;
-        }
+
+        // A command that failed may still have played events, or have spoiled or ended a transaction.
+        let has_played = cluster.now() != began || cluster.event_hash() != hash_before;
+        let effect = match &answer {
+            _ if cluster.transactions().changes() != changes_before => Effect::Change,
+            _ if is_inspection(&command) => return answer,
+            Err(error) if !has_played && is_refusal(error, cluster) => return answer,
+            Err(_) if !has_played => Effect::None,
+            _ if is_read(&command) => Effect::Read,
+            _ => Effect::Change,
+        };
+        let command = match (&answer, cluster.transactions().failed_step()) {
+            // A refused step has only spoiled its transaction. Its replay needs no file, and must read no key.
+            (Err(CommandError::Usage(_)), Some(step)) if !has_played && step_text(&command).is_some() => {
+                Command::Transaction(TransactionCommand::Fail(step.clone()))
+            }
+            _ => command,
+        };
 
         // A dump may have ended early because of its file, which a replay does not write.
         let (stopped, polls) = cluster.stopped();
-        let last_poll = if is_dump { Some(polls) } else { stopped };
+        let last_poll = if matches!(command, Command::Dump { .. }) { Some(polls) } else { stopped };
         let stop = last_poll.map(ReplayPoint::Poll);
-        // A check writes the staged records of each log that it gets to.
-        let is_stopped_check = matches!(command, Command::Check { .. }) && stopped.is_some();
-        let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
-        // A command that failed may still have played events. Without them the replay would take another course.
-        if answer.is_ok() || is_stopped_check || cluster.now() != began || entry.hash != hash_before {
-            self.log(entry);
-        }
+        self.log(UndoEntry { effect, file, stop, ..UndoEntry::new(cluster, text, command, began) });
         answer
     }
 
@@ -163,6 +194,11 @@ impl UndoLog {
         }
     }
 
+    /// Returns the number of commands that a replay would need, with those for which the log had no room.
+    pub fn logged(&self) -> usize {
+        self.entries.len() + self.unlogged()
+    }
+
     /// Returns the number of commands for which the log had no room.
     pub fn unlogged(&self) -> usize {
         self.unlogged.map_or(0, |unlogged| unlogged.count)
@@ -180,11 +216,12 @@ impl UndoLog {
         self.reach().map_or(Ok(()), |why| Err(cannot_undo(&why, "use goto with that time, or with an earlier one")))
     }
 
-    /// Undoes the last `count` commands that were not reads, and everything after them.
+    /// Undoes the last `count` commands that changed the cluster or a transaction, and everything after them.
     pub fn back(&mut self, cluster: &mut Cluster, count: usize, progress: ProgressFn<'_>) -> Undone {
         self.check_complete()?;
         let entries = self.entries.iter().enumerate().skip(self.checkpoint);
-        let changes: Vec<usize> = entries.filter(|(_, entry)| !is_read(&entry.command)).map(|(at, _)| at).collect();
+        let changes: Vec<usize> =
+            entries.filter(|(_, entry)| entry.effect == Effect::Change).map(|(at, _)| at).collect();
         let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
         let first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
         self.rewind(cluster, *first, None, progress)
@@ -275,7 +312,7 @@ impl UndoLog {
             last.stop = Some(ReplayPoint::Time(time));
             last.hash = cluster.event_hash();
         }
-        Ok(undone.filter(|entry| !matches!(entry.command, Command::Check { .. })).map(|entry| entry.text).collect())
+        Ok(undone.filter(|entry| entry.effect != Effect::None).map(|entry| entry.text).collect())
     }
 
     fn check_interrupt(&self) -> Result<(), CommandError> {
@@ -440,15 +477,23 @@ pub fn is_inspection(command: &Command) -> bool {
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
         | C::Show | C::Stats | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
         | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
-        | C::ShowNamed { .. } | C::History { .. } | C::Help { .. } | C::Exit
+        | C::ShowNamed { .. } | C::Check { .. } | C::History { .. } | C::Help { .. } | C::Exit
     )
 }
 
-/// Returns true for a command that `back` does not count, although reads change caches and `check` flushes logs.
+/// Returns true for an error that has not come from the cluster, and has not stopped a command in its middle.
+pub fn is_refusal(error: &CommandError, cluster: &Cluster) -> bool {
+    match error {
+        CommandError::Usage(_) | CommandError::File { .. } => true,
+        CommandError::Stopped { .. } => cluster.stopped().0.is_none(),
+        error => error.code() == Some(ErrorCode::StepFailed),
+    }
+}
+
+/// Returns true for a command that only reads keys.
 fn is_read(command: &Command) -> bool {
     use Command as C;
-    matches!(command, C::Get { .. } | C::GetMany { .. } | C::Exists { .. } | C::ExplainGet { .. })
-        || matches!(command, C::Dump { .. } | C::Check { .. })
+    matches!(command, C::Get { .. } | C::GetMany { .. } | C::Exists { .. } | C::ExplainGet { .. } | C::Dump { .. })
 }
 
 /// Returns the hash of a plain file. A pipe has none: it can be read only once, and that is for `load`.

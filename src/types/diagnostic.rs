@@ -59,6 +59,8 @@ named_enum! {
         ConditionFailed = "KV-E139",
         /// E140: a setting contradicts the data directory.
         SettingConflict = "KV-E140",
+        /// E141: an earlier step of the transaction has failed.
+        StepFailed = "KV-E141",
         /// E142: the session cannot go back.
         CannotUndo = "KV-E142",
         /// E144: the address cannot be bound.

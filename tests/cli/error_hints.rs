@@ -110,6 +110,15 @@ fn e139_condition_on_present_value_holds() {
 }
 
 #[test]
+fn e141_spoiled_transaction_is_begun_again() {
+    let output = run("begin; put a 1; incr; put b 1; abort; begin; put b 1; incr; commit; begin; put b 1; commit", &[]);
+    let stderr = text(&output.stderr);
+    assert!(stderr.contains("failed (KV-E401)\nhint: abort, then begin again\n"), "{stderr}");
+    assert!(stderr.contains("nothing was changed\nhint: begin again, and repeat all its steps\n"), "{stderr}");
+    assert!(text(&output.stdout).contains("[t3] COMMIT"));
+}
+
+#[test]
 fn e201_update_needs_its_majority_back() {
     let failing = "kill node2; kill node3; advance 5s; incr a --consistency one";
     advised(failing, "KV-E201", "a majority at every", "restart node2; advance 1s; incr a");

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::HelpSubject;
 use super::query::Query;
-use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
+use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KillStage, RequestOptions};
 use crate::types::{KeyChange, Level, Time};
 
 /// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
@@ -120,7 +120,7 @@ pub enum Command {
     Exit,
 }
 
-/// A command that begins or ends a transaction. Without a `name`, the last three act on the current one.
+/// A command that begins or ends a transaction. Without a `name`, it acts on the current one.
 #[derive(Clone, Debug)]
 pub enum TransactionCommand {
     /// `begin [NAME]`
@@ -133,6 +133,8 @@ pub enum TransactionCommand {
     Commit { name: Option<String>, options: RequestOptions },
     /// `explain commit [NAME]`
     Explain { name: Option<String>, options: RequestOptions, verbose: bool },
+    /// A step that has failed before it could be executed, such as a line that cannot be parsed. It has no syntax.
+    Fail(FailedStep),
 }
 
 /// A command that breaks the network, a clock, a disk or a process, or repairs it.

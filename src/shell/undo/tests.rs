@@ -88,7 +88,7 @@ fn replay_reproduces_every_prefix() {
     let mut world = World::new();
     world.run_all(&LINES);
     let kept: Vec<&str> = world.undo.entries.iter().map(|done| &*done.text).collect();
-    assert_eq!(kept, LINES.into_iter().filter(|line| !line.contains("nobody")).collect::<Vec<_>>());
+    assert_eq!(kept, LINES);
     for (count, hash) in world.hashes.iter().enumerate() {
         let again = world.undo.replay(Backing::Memory, count, None, &mut |_| Ok(())).unwrap();
         assert_eq!(
@@ -267,20 +267,6 @@ fn full_log_reaches_only_its_own_end() {
     assert_eq!(read.value.as_deref(), Some(&b"red"[..]));
     world.run_all(&["put apple black"]);
     assert_eq!(world.back(1), ["put apple black"]);
-}
-
-/// A stopped check may have written staged records, so a replay must repeat it.
-#[test]
-fn stopped_check_is_logged() {
-    let mut world = World::new();
-    world.cluster.set_interrupt(world.undo.interrupt.flag());
-    world.run_all(&["put apple red"]);
-    world.undo.interrupt.set(true);
-    assert!(matches!(world.run("check"), Err(CommandError::Stopped { .. })));
-    world.undo.interrupt.set(false);
-    assert_eq!(world.undo.entries.last().unwrap().stop, Some(ReplayPoint::Poll(0)));
-    world.run_all(&["put apple green"]);
-    assert_eq!(world.back(1), ["put apple green"]);
 }
 
 #[test]
