@@ -15,6 +15,7 @@ use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
+use super::undo::is_inspection;
 use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
 use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
@@ -441,11 +442,13 @@ impl Session {
         Ok(flow)
     }
 
-    /// Remembers the keys of a command for `ring` and for completion. A `ring` without a key gets the last one.
+    /// Remembers the keys of a command for `ring` and for completion. A `ring` without a key gets the last one that was
+    /// read or written.
     fn track_keys(&mut self, command: &mut Command) {
         if let Command::Ring { key: key @ None, .. } = command {
             key.clone_from(&self.last_key);
-        } else if let Some(key) = command.keys().pop()
+        } else if !is_inspection(command)
+            && let Some(key) = command.keys().pop()
             && Key::new(key).is_ok()
         {
             self.last_key = Some(key.to_vec());

@@ -180,7 +180,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) })),
     command(Look, "ring", "draw the hash ring", &[optional("KEY", ArgKind::Key)])
         .flags(&[switch("--tokens", "lists the position of every virtual node, with its replicas"), VERBOSE])
-        .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you used last.")
+        .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you read or wrote last.")
         .example("ring apple")
         .build(|args| {
             let tokens = args.has("--tokens");
