@@ -14,5 +14,7 @@ pub mod log_records;
 pub mod messages;
 #[path = "fuzzing/scripts.rs"]
 pub mod scripts;
+#[path = "fuzzing/sessions.rs"]
+pub mod sessions;
 #[path = "fuzzing/supply.rs"]
 mod supply;

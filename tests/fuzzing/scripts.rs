@@ -20,24 +20,14 @@ pub fn judge(bytes: &[u8]) {
     let nodes = supply.one_of(&[3, 1, 5, 0]);
     let script = script(&mut supply);
     let format = if supply.flag() { OutputFormat::Text } else { OutputFormat::Json };
-    runs(
-        &script,
-        &SessionOptions {
-            config,
-            copies: None,
-            vnodes: None,
-            nodes: Some(nodes),
-            directory: None,
-            format,
-            bail: false,
-            save: None,
-            trusts_scripts: false,
-            input: LineSource::Text(String::new()),
-        },
-    );
+    runs(&script, &SessionOptions { config, nodes: Some(nodes), format, ..SessionOptions::default() });
 }
 
-/// The commands of `script`, for whoever wants to read them.
+/// Like [`judge`], for a script that was written down.
+pub fn judge_text(script: &str) {
+    runs(script, &SessionOptions::default());
+}
+
 fn runs(script: &str, options: &SessionOptions) {
     let checked = SessionOptions {
         format: OutputFormat::Json,
@@ -78,10 +68,10 @@ fn ran(options: &SessionOptions) -> (String, String) {
 
 /// A stream that keeps what is written.
 #[derive(Clone, Default)]
-struct Written(Rc<RefCell<Vec<u8>>>);
+pub(super) struct Written(Rc<RefCell<Vec<u8>>>);
 
 impl Written {
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         String::from_utf8(self.0.borrow().clone()).expect("what is written is escaped")
     }
 }
@@ -96,7 +86,7 @@ impl Write for Written {
     }
 }
 
-fn config(supply: &mut Supply<'_>) -> ClusterConfig {
+pub(super) fn config(supply: &mut Supply<'_>) -> ClusterConfig {
     let sync = supply.one_of(&[SyncPolicy::Interval, SyncPolicy::Always, SyncPolicy::Never]);
     let copies = supply.one_of(&[3, 1, 2, 5, MAX_COPIES as u8]);
     ClusterConfig {
@@ -116,14 +106,17 @@ fn script(supply: &mut Supply<'_>) -> String {
             break;
         }
         let form = supply.one_of(FORMS);
-        for word in form.split(' ') {
-            script.push_str(&filled(word, supply));
-            script.push(' ');
-        }
+        script.push_str(&command(form, supply));
         // A statement of its own line, or behind others on it.
         script.push_str(if supply.byte() < 200 { "\n" } else { ";" });
     }
     script + "\n"
+}
+
+/// Returns a form with all its choices made.
+pub(super) fn command(form: &str, supply: &mut Supply<'_>) -> String {
+    let words = |form: &str| Vec::from_iter(form.split(' ').map(|word| filled(word, supply))).join(" ");
+    Vec::from_iter(form.split("; ").map(words)).join("; ") + " "
 }
 
 /// The word that stands for a choice, chosen; any other as it is.
@@ -133,6 +126,8 @@ fn filled(word: &str, supply: &mut Supply<'_>) -> String {
         "NEW" => &["node4", "node5", "node6", "Node1", "-x", "a/b"],
         "KEY" => &["k1", "k2", "k3", "k4", "client:1", "\"\\x00\\xff\"", "\"\""],
         "VALUE" => &["1", "two", "''", "\"\\x1b[2J\"", "--ttl"],
+        "GOOD_KEY" => &["k1", "k2", "k3", "k4"],
+        "NAME" => &["ann", "bob", "t1"],
         "LEVEL" => &["quorum", "one", "two", "three", "all", "most"],
         "SPAN" => &["100ms", "1us", "0s", "1s", "3s", "20s", "1.5h", "5"],
         // Time that is played: an hour and a half of it would take a minute.
@@ -160,13 +155,17 @@ fn filled(word: &str, supply: &mut Supply<'_>) -> String {
     supply.one_of(choices).to_owned()
 }
 
-/// Commands, the data's and the faults' more than once. Left out are `load`, `dump`, `demo` and `benchmark`, which have
-/// files or clusters of their own, and `timing`, which tells the wall clock.
+/// Commands, the data's and the faults' more than once. `forms_cover_the_grammar` names those that are left out.
 #[rustfmt::skip]
-const FORMS: &[&str] = &[
+pub const FORMS: &[&str] = &[
     "put KEY VALUE", "put KEY VALUE --via NODE --consistency LEVEL", "put KEY VALUE --ttl SPAN", "put KEY VALUE",
     "get KEY", "get KEY --via NODE --consistency LEVEL", "get -q KEY", "exists KEY", "del KEY", "del KEY --via NODE",
     "mput KEY VALUE KEY VALUE KEY VALUE --consistency LEVEL", "mget KEY KEY KEY", "explain put KEY VALUE", "explain get KEY",
+    "incr KEY", "incr GOOD_KEY --via NODE", "put KEY VALUE --if VALUE", "put KEY VALUE --if-absent", "explain incr GOOD_KEY", "fill 3",
+    "begin", "begin NAME", "begin; incr GOOD_KEY; incr GOOD_KEY", "begin NAME; mput GOOD_KEY 1 GOOD_KEY 2", "switch", "switch NAME", "abort",
+    "commit", "commit NAME", "commit --via NODE", "explain commit", "begin; mput k1 1 k2 2; commit",
+    "begin; mput GOOD_KEY 3 GOOD_KEY 4; del GOOD_KEY; commit", "begin; get GOOD_KEY; put GOOD_KEY 5; commit --via NODE",
+    "wait failover", "show GOOD_KEY", "check --history", "load missing.tsv", "dump missing/file.tsv", "source missing.kvsim",
     "addnode NEW", "addnode NEW --weight WEIGHT", "addnode NEW --via NODE", "removenode NODE", "removenode NODE --force",
     "removenode NODE NODE --force", "plan addnode NEW --weight WEIGHT", "plan removenode NODE", "repair", "repair",
     "kill NODE", "kill NODE", "kill NODE --power-loss", "kill NODE --at STAGE", "kill NODE --at STAGE --power-loss",
@@ -179,6 +178,15 @@ const FORMS: &[&str] = &[
     "members", "members --as NODE", "leader", "ring", "ring --tokens", "metrics",
     "events COUNT", "events --kind KIND --node NODE", "clock", "check", "history", "help", "help COMMAND",
     "NONSENSE", "NONSENSE NONSENSE", "COMMAND KEY NONSENSE", "put KEY VALUE NONSENSE",
+];
+
+/// The commands that only look. Their arguments can be parsed: in a transaction, any other line would be a failed step.
+#[rustfmt::skip]
+pub const LOOKS: &[&str] = &[
+    "stats", "stats", "check", "check", "check --all", "count", "keys", "keys NODE", "nodes", "show", "show NODE", "show GOOD_KEY",
+    "where GOOD_KEY", "ring", "ring GOOD_KEY", "ring --tokens", "members", "members --as NODE", "leader", "metrics", "events", "clock",
+    "plan addnode node6", "plan removenode NODE", "plan removenode NODE --bandwidth 1MB/s --vnodes 8", "consistency",
+    "balance --keys session --vnodes 8", "compare --trials 1k", "history", "help", "lesson", "clear",
 ];
 
 /// Of one script, so that none takes long.

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::fuzzing::{grammar, log_records, messages, scripts};
+use crate::fuzzing::{grammar, log_records, messages, scripts, sessions};
 
 fn cases(cases: u32) -> ProptestConfig {
     // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes something else.
@@ -55,9 +55,17 @@ fn invalid_partition_sides_are_escaped() {
 #[test]
 #[ignore = "slow"]
 fn clear_during_writes_passes_check() {
-    #[rustfmt::skip]
-    let bytes = [243, 212, 172, 218, 145, 148, 239, 57, 54, 222, 180, 57, 80, 167, 29, 148, 211, 22, 190, 52, 150, 97, 138, 14, 64, 167, 205, 164, 232, 50, 87, 219, 195, 18, 63, 5, 209, 202, 165, 46, 249, 103, 154, 22, 30, 155, 186, 30, 91, 19, 205, 56, 227, 161, 250, 181, 8, 214, 144, 57, 136, 182, 10, 24, 163, 180, 83, 155, 243, 33, 32, 28, 17, 66, 200, 251];
-    scripts::judge(&bytes);
+    scripts::judge_text("clients 20 --for 300ms; advance 100ms; clear --data --yes; advance 300ms\n");
+}
+
+#[test]
+fn forms_cover_the_grammar() {
+    // They need files or a cluster of their own, tell the wall clock, or end the session.
+    let left_out = ["save", "demo", "benchmark", "timing", "exit"];
+    let forms = || scripts::FORMS.iter().chain(scripts::LOOKS);
+    for name in SPECS.iter().map(|spec| spec.name).filter(|name| !left_out.contains(name)) {
+        assert!(forms().any(|form| form.split([' ', ';']).next() == Some(name)), "{name}");
+    }
 }
 
 /// Found by fuzzing: a segment with a valid checksum that ends at the largest sequence number.
@@ -95,5 +103,35 @@ proptest! {
     #[test]
     fn any_script_terminates_and_passes_check(bytes in bytes(120)) {
         scripts::judge(&bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(4))]
+
+    #[test]
+    fn looking_changes_no_output(bytes in vec(any::<u8>(), 30..60)) {
+        sessions::judge_looks(&bytes);
+    }
+
+    #[test]
+    fn back_undoes_exactly_the_last_change(bytes in vec(any::<u8>(), 10..20)) {
+        sessions::judge_back(&bytes);
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(500))]
+
+    #[test]
+    #[ignore = "slow"]
+    fn looking_changes_no_output_in_many_scripts(bytes in vec(any::<u8>(), 30..120)) {
+        sessions::judge_looks(&bytes);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn back_undoes_exactly_the_last_change_in_many_scripts(bytes in vec(any::<u8>(), 10..50)) {
+        sessions::judge_back(&bytes);
     }
 }
