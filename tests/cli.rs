@@ -3,6 +3,7 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
+pub(crate) mod bank;
 mod benchmark;
 mod calculators;
 mod check;

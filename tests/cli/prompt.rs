@@ -171,6 +171,21 @@ fn ctrl_c_clears_line_ctrl_d_exits() {
     assert_eq!(end_of(terminal), 0);
 }
 
+/// Ctrl-C discards the rest of the line, which has the second half of the transfer.
+#[test]
+fn ctrl_c_spoils_the_transaction() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("begin; incr ann -10; advance 1000h; incr bob 10\r").expect("keys");
+    see(&mut terminal, "PUT ann = -10");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "kvsim t1!> ");
+    terminal.send("commit\r").expect("keys");
+    see(&mut terminal, "t1 is aborted: Ctrl-C stopped 'begin; incr ann");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
 #[test]
 fn ctrl_c_stops_running_command() {
     let folder = temporary();

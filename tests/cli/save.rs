@@ -442,3 +442,13 @@ mod long {
         assert_small_under_load(2, 600);
     }
 }
+
+/// Without the failed steps, the script would commit what the session did not.
+#[test]
+fn saved_script_repeats_failed_steps() {
+    for step in ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"] {
+        let (script, _) = saved("a.kvsim", &["-c", &format!("begin; put a 1\n{step}\ncommit")]);
+        let (_, errors) = crate::cli::json(&script, &[]);
+        assert_eq!(errors.last().unwrap()["code"], "KV-E141", "{script}");
+    }
+}

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use crate::processes::world::{self, Node, World};
 use expectrl::{Eof, Expect, Session};
+use kvsim::internals::types::Rng;
 use serde_json::Value as Json;
 
-use crate::cli;
+use crate::cli::{self, bank};
 
 /// `--peers` of these nodes.
 fn peers(nodes: &[Node]) -> String {
@@ -84,6 +85,73 @@ impl Talk {
         let status = self.child.wait().unwrap();
         (self.asides.join().unwrap(), status.code())
     }
+}
+
+#[test]
+fn failed_step_spoils_live_transaction() {
+    let mut world = World::new();
+    let nodes = world.cluster(1);
+    for (step, code) in [("incr word", "KV-E137"), ("icnr b", "KV-E401"), ("count", "KV-E401"), ("keys", "KV-E401")] {
+        let output =
+            run(&nodes, &format!("put word x; begin; put a 1; {step}; commit; exists a"), &["--format", "json"]);
+        let errors = cli::objects(&output.stderr);
+        assert!(bank::is_spoiled_commit(errors.last().unwrap(), code), "{errors:?}");
+        assert_eq!(world::get(nodes[0], "a"), None);
+    }
+
+    // A command that live nodes do not offer is no step.
+    json(&nodes, "begin; put a 1; advance 1s; nodes; commit", &[]);
+    assert_eq!(world::get(nodes[0], "a").as_deref(), Some("1"));
+}
+
+/// Two clerks ignore every error, while two of three nodes die or hang between their steps.
+#[test]
+#[ignore = "slow"]
+fn careless_bank_keeps_its_sum_on_live_nodes() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    assert!(run(&nodes, bank::OPENING, &[]).status.success());
+    let rng = &mut Rng::from_seed(1);
+    let mut clerks = [(); 2].map(|()| Talk::start(&nodes, &["--timeout", "500ms"]));
+    let mut commits = 0;
+    // Errors go to another stream, so only an answer shows that a clerk has got this far.
+    let mut wait_for = |clerk: &mut Talk| {
+        clerk.send("timing off");
+        let answers = clerk.output.by_ref().lines().map(|line| cli::parsed(&line.unwrap()));
+        let before = answers.take_while(|answer| answer["command"] != "timing");
+        commits += before.filter(|answer| answer["command"] == "commit").count();
+    };
+
+    for round in 0..6 {
+        for clerk in &mut clerks {
+            (0..8).flat_map(|_| bank::transfer(rng)).for_each(|line| clerk.send(&line));
+        }
+        clerks.iter_mut().for_each(&mut wait_for);
+
+        // The first clerk is between its two steps, and the second is anywhere in its transfers.
+        clerks[0].send("begin; incr account0 -5");
+        wait_for(&mut clerks[0]);
+        (0..2).flat_map(|_| bank::transfer(rng)).for_each(|line| clerks[1].send(&line));
+        let struck = [nodes[round % 3], nodes[(round + 1) % 3]];
+        let is_killed = round % 2 == 0;
+        struck.iter().for_each(|node| if is_killed { world.kill(*node) } else { world.signal(*node, "STOP") });
+        clerks[0].send("incr account1 5");
+        wait_for(&mut clerks[0]);
+        struck.iter().for_each(|node| if is_killed { world.restart(*node) } else { world.signal(*node, "CONT") });
+        clerks[0].send("commit");
+        clerks.iter_mut().for_each(&mut wait_for);
+    }
+
+    let errors = clerks.map(|clerk| cli::objects(clerk.end().0.as_bytes())).concat();
+    // A commit with an unknown outcome may still take effect, so the audit is a transaction too.
+    let audit = world.until("an audit commits", || {
+        let answers = json(&nodes, &format!("begin; {}; commit", bank::AUDIT), &[]);
+        (answers.len() == 3).then(|| answers[1].clone())
+    });
+    assert_eq!(bank::sum(&audit), bank::TOTAL);
+    let is_spoiled_by_fault =
+        |error| ["KV-E145", "KV-E201", "KV-E202"].iter().any(|it| bank::is_spoiled_commit(error, it));
+    assert!(commits > 0 && errors.iter().any(is_spoiled_by_fault), "{commits} commits: {errors:?}");
 }
 
 #[test]
