@@ -134,7 +134,7 @@ pub fn typed_in(text: &str) -> Cow<'_, str> {
     for line in text.split('\n') {
         let before = text.get(..offset).unwrap_or_default();
         offset += line.len() + 1;
-        match (typed.last_mut(), line.trim_start().strip_prefix(PROMPT)) {
+        match (typed.last_mut(), after_prompt(line.trim_start())) {
             (Some(last), _) if split::is_open(last.as_bytes()) => last.extend(["\n", line]),
             // A prompt inside quotes is part of a value.
             (None, Some(_)) if split::is_open(before.as_bytes()) => break,
@@ -143,6 +143,15 @@ pub fn typed_in(text: &str) -> Cow<'_, str> {
         }
     }
     if typed.is_empty() { text.into() } else { typed.join("\n").into() }
+}
+
+/// Returns the rest of a line that begins with a prompt, also with that of a transaction: `kvsim t1> `.
+fn after_prompt(line: &str) -> Option<&str> {
+    let in_transaction = || {
+        let (name, rest) = line.strip_prefix("kvsim ")?.split_once("> ")?;
+        name.trim_end_matches('!').chars().all(char::is_alphanumeric).then_some(rest)
+    };
+    line.strip_prefix(PROMPT).or_else(in_transaction)
 }
 
 /// Creates `$XDG_STATE_HOME/kvsim/history`, readable by its owner only. Returns `None` if that fails.

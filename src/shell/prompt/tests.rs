@@ -7,6 +7,7 @@ fn pasted_transcript_runs_only_commands() {
     let quoted = "put note \"see\nkvsim> del a\nend\"";
     assert_eq!(typed_in(quoted), quoted);
     assert_eq!(typed_in(&format!("kvsim> {quoted}\nstored")), quoted);
+    assert_eq!(typed_in("kvsim> begin\nkvsim t1> incr a\n[t1] PUT a = 1\nkvsim t1!> abort"), "begin\nincr a\nabort");
     assert_eq!(typed_in("put a 1\nget a"), "put a 1\nget a");
     assert_eq!(typed_in("put a 'kvsim> '"), "put a 'kvsim> '");
 }
