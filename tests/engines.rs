@@ -134,6 +134,13 @@ fn impossible_commands_are_refused() {
 }
 
 #[test]
+fn steps_of_a_refused_transaction_do_not_run() {
+    let run = Run::new("kvsim", "put a 1; begin; del a; abort; begin; incr a; commit; commit; get a");
+    assert_eq!(run.codes(), ["KV-E147", "KV-E141", "KV-E147", "KV-E141", "KV-E141", "KV-E147"]);
+    assert_eq!(run.last("get")["value"], "1");
+}
+
+#[test]
 fn saved_history_gets_the_same_verdict() {
     let folder = tempfile::tempdir().unwrap();
     let stale = "put a 1 --consistency all; partition node3; put a 2 --via node1; get a --via node3 --consistency one";

@@ -86,8 +86,12 @@ impl OpenTransactions {
         self.current_mut().map(|open| &mut open.draft)
     }
 
-    /// Spoils the current transaction, if there is one. It keeps the first step that has failed.
+    /// Spoils the current transaction, which keeps the first step that has failed. If there is none, the step was a `begin`,
+    /// and this opens one.
     pub(crate) fn spoil(&mut self, step: FailedStep) {
+        if self.current.is_none() {
+            self.begin(None);
+        }
         if self.failed_step().is_none()
             && let Some(open) = self.current_mut()
         {

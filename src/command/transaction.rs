@@ -46,8 +46,8 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
         }
         TransactionCommand::Fail(step) => {
             open.spoil(step);
-            check_not_spoiled(open)?;
-            return Err(UsageError::NoTransaction { name: None, open: open.names() }.into());
+            let Err(spoiled) = check_not_spoiled(open) else { unreachable!("it has just been spoiled") };
+            return Err(spoiled.into());
         }
     };
     Ok(Response::Transaction(response))

@@ -16,7 +16,7 @@ use super::{EngineKind, EngineUrl};
 use crate::api::workload::Workload;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, RequestOptions, Scanned,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, RequestOptions, Scanned,
 };
 use crate::history::{HistoryRecorder, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -90,6 +90,8 @@ pub struct EngineCluster {
     levels: Levels,
     history: Arc<SharedHistory>,
     retry: Retry,
+    /// Only spoiled ones: a `begin` is refused here, and its steps must not run one by one.
+    transactions: OpenTransactions,
     /// Dropped before `local`, so that the clients end while their nodes still answer.
     clients: Option<BackgroundClients>,
     local: Option<LocalCluster>,
@@ -159,6 +161,7 @@ impl EngineCluster {
             levels,
             history: SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES)),
             retry: Retry::default(),
+            transactions: OpenTransactions::default(),
             clients: None,
             local: None,
         };
@@ -597,6 +600,10 @@ impl EngineCluster {
 /// It blocks in `start`.
 impl Backend for EngineCluster {
     type Pending = Option<OpReport>;
+
+    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
+        Ok(&mut self.transactions)
+    }
 
     fn start(&mut self, KeyRequest { mut key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
         let endpoints = self.access.endpoints();

@@ -4,8 +4,9 @@ mod reports;
 
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
+use crate::api::backend::unsupported;
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
-use crate::command::grammar::{FaultCommand, HelpSubject};
+use crate::command::grammar::{FaultCommand, HelpSubject, TransactionCommand};
 use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
 use crate::engine::{EngineCluster, PutMode};
 use crate::types::Time;
@@ -43,6 +44,13 @@ fn answer(
 ) -> Result<Response, CommandError> {
     Ok(match command {
         Command::Help { about: HelpSubject::Basics } => Response::Help(HelpSubject::Engine),
+        // Only the spoiled transaction that a refused `begin` has left can be ended.
+        Command::Transaction(command)
+            if matches!(command, TransactionCommand::Begin { .. })
+                || cluster.open_transactions()?.names().is_empty() =>
+        {
+            return Err(unsupported(name).into());
+        }
         Command::Nodes => reports::nodes(cluster),
         Command::Show | Command::Stats => reports::load(cluster),
         Command::Where { key, .. } => reports::placement(&key, &cluster.replicas(&key)?),

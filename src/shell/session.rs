@@ -21,9 +21,7 @@ use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
-use crate::command::{
-    Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse, step_text,
-};
+use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
@@ -87,12 +85,12 @@ impl Subject {
         }
     }
 
-    /// Returns the transactions of the prompt, if the cluster has any.
+    /// Returns the transactions of the prompt.
     pub fn transactions(&mut self) -> Option<&mut OpenTransactions> {
         match self {
             Subject::Simulated(simulated) => simulated.cluster.open_transactions().ok(),
             Subject::Live(client) => client.open_transactions().ok(),
-            Subject::Engine(_) => None,
+            Subject::Engine(cluster) => cluster.open_transactions().ok(),
         }
     }
 
@@ -304,7 +302,8 @@ impl Session {
         let flow = match parse(statement) {
             Err(error) => self.refuse_step(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
-                let refuse = if steps::has_steps(&parsed.command) { Session::refuse_step } else { Session::refuse };
+                let refuse =
+                    if self.step_of(&parsed.command, &text).is_some() { Session::refuse_step } else { Session::refuse };
                 refuse(self, &text, Some(parsed.spec.name), error, context)
             }
             Ok(ParsedCommand { command: Command::Source { path }, .. }) => {
@@ -388,10 +387,10 @@ impl Session {
             simulated.record_command(&text);
         }
 
-        let step = if self.can_commit() { step_text(&parsed.command) } else { None };
+        let step = self.step_of(&parsed.command, &text);
         let stopwatch = self.is_timing.then(MonotonicClock::start);
         let Some(answer) = self.execute(parsed, text, context.origin).transpose() else { return Ok(Flow::Continue) };
-        // The executor spoils the transaction, but the step may have failed before it got there.
+        // The executor spoils the transaction, unless the step has failed before it got there, or is a `begin`.
         if let (Some(text), Err(error)) = (step, &answer) {
             self.fail_step(&text, error.code());
         }
@@ -465,6 +464,7 @@ impl Session {
         mut text: String,
         origin: LineOrigin,
     ) -> Result<Option<Response>, CommandError> {
+        let is_in_transaction = self.is_in_transaction();
         let Session { subject, output, interrupt, roles, .. } = self;
         roles.resolve(&mut parsed.command, subject)?;
         // Before the user is asked to confirm it.
@@ -473,7 +473,6 @@ impl Session {
         }
         // Only the user's own lines may ask a question or read the history.
         let mut editor = if origin == LineOrigin::User { self.editor.as_mut() } else { None };
-        let is_in_transaction = subject.transactions().is_some_and(|open| open.current().is_some());
         match (&mut parsed.command, &mut editor) {
             (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
             // Without a terminal to ask on, and in a transaction, the command refuses itself.

@@ -141,8 +141,9 @@ impl SimSession {
 
     /// Spoils the current transaction by a step that was never executed. `back` undoes that, and the script repeats it.
     pub fn fail_step(&mut self, step: FailedStep) {
-        // The step may work in a script, or be cut short. As one word it is an unknown command, which fails everywhere.
-        let line = escape::quoted(format!("failed: {}", step.text).as_bytes());
+        // The step may work in a script, or be cut short. This word is no command and no name, so it fails everywhere.
+        let word = escape::quoted(format!("failed: {}", step.text).as_bytes());
+        let line = if self.cluster.transactions().current().is_some() { word } else { format!("begin {word}") };
         self.script.push(&line);
         let command = Command::Transaction(TransactionCommand::Fail(step));
         drop(self.undo.execute(&mut self.cluster, &line, command, &mut |_| Ok(())));

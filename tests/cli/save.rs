@@ -446,8 +446,9 @@ mod long {
 /// Without the failed steps, the script would commit what the session did not.
 #[test]
 fn saved_script_repeats_failed_steps() {
-    for step in ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"] {
-        let (script, _) = saved("a.kvsim", &["-c", &format!("begin; put a 1\n{step}\ncommit")]);
+    let steps = ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"];
+    for (start, step) in steps.map(|step| ("begin; put a 1", step)).into_iter().chain([("begin a b", "put a 1")]) {
+        let (script, _) = saved("a.kvsim", &["-c", &format!("{start}\n{step}\ncommit")]);
         let (_, errors) = crate::cli::json(&script, &[]);
         assert_eq!(errors.last().unwrap()["code"], "KV-E141", "{script}");
     }

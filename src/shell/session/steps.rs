@@ -1,17 +1,36 @@
 //! Steps of a transaction that fail before they are executed: a line that cannot be parsed or is not allowed, a script that
 //! cannot be read, input that Ctrl-C discards. They spoil the transaction as any other failed step does.
+//!
+//! A `begin` that fails outside a transaction opens a spoiled one. Otherwise its steps would take effect one by one.
 
 use std::io;
 
 use super::{Flow, LineContext, Session};
 use crate::api::FailedStep;
+use crate::command::grammar::{self, TransactionCommand};
 use crate::command::{Command, CommandError, step_text};
 use crate::types::ErrorCode;
 
 impl Session {
     /// Returns true if there is a current transaction, and none of its steps has failed.
-    pub(super) fn can_commit(&mut self) -> bool {
+    fn can_commit(&mut self) -> bool {
         self.subject.transactions().is_some_and(|open| open.current().is_some() && open.failed_step().is_none())
+    }
+
+    pub(super) fn is_in_transaction(&mut self) -> bool {
+        self.subject.transactions().is_some_and(|open| open.current().is_some())
+    }
+
+    /// Returns the name of a command that was typed as `text`, if its failure would spoil a transaction.
+    pub(super) fn step_of(&mut self, command: &Command, text: &str) -> Option<String> {
+        match command {
+            Command::Transaction(TransactionCommand::Begin { .. }) if !self.is_in_transaction() => {
+                Some(text.to_owned())
+            }
+            _ if !self.can_commit() => None,
+            Command::Source { .. } => Some(text.to_owned()),
+            _ => step_text(command),
+        }
     }
 
     /// Like [`Session::refuse`], for a line that may have been a step.
@@ -44,9 +63,10 @@ impl Session {
         }
     }
 
-    /// Spoils the current transaction, unless there is none or it is spoiled already.
+    /// Spoils the current transaction, or the one that `text` would have begun.
     pub(super) fn fail_step(&mut self, text: &str, code: Option<ErrorCode>) {
-        if !self.can_commit() {
+        let spoils = if self.is_in_transaction() { self.can_commit() } else { leaves_transaction_open(text) };
+        if !spoils {
             return;
         }
         let end = text.floor_char_boundary(MAX_STEP_BYTES);
@@ -70,9 +90,11 @@ impl Session {
     }
 }
 
-/// Returns true if the command is a step, or may run some.
-pub(super) fn has_steps(command: &Command) -> bool {
-    matches!(command, Command::Source { .. }) || step_text(command).is_some()
+/// Guesses whether a line that may not be valid has a `begin` without its `commit` or `abort`.
+fn leaves_transaction_open(line: &str) -> bool {
+    let mut names =
+        line.rsplit(';').filter_map(|statement| Some(grammar::find(statement.split_whitespace().next()?)?.name));
+    names.find(|name| ["begin", "commit", "abort"].contains(name)) == Some("begin")
 }
 
 /// The most of a line that an error repeats.
