@@ -19,6 +19,7 @@ pub(crate) mod naive;
 mod tests;
 pub(crate) mod topology;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -79,8 +80,20 @@ pub struct RangeMove {
 impl Ring {
     /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there are fewer. `copies` is
     /// clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
+    ///
+    /// A member without vnodes gets no keys. If members share a label, the one with the lowest id gets the tokens of that
+    /// label, and the tokens of the others depend on their ids too.
     pub fn new(members: &[Member], copies: u8) -> Ring {
-        let claims = members.iter().flat_map(|member| member_tokens(member).map(move |token| (token, member)));
+        let mut lowest_ids: BTreeMap<&str, NodeId> = BTreeMap::new();
+        for member in members {
+            let lowest = lowest_ids.entry(&member.label).or_insert(member.id);
+            *lowest = member.id.min(*lowest);
+        }
+
+        let claims = members.iter().flat_map(|member| {
+            let owns_label = lowest_ids.get(&*member.label) == Some(&member.id);
+            member_tokens(member, owns_label).map(move |token| (token, member))
+        });
         Ring::place(claims.collect(), copies)
     }
 
@@ -208,10 +221,14 @@ impl PrefixIndex {
 
 /// Returns the tokens of one member. Each is the hash of its label, a zero byte (no label has one) and the vnode's number
 /// as two little-endian bytes. A higher weight adds tokens and moves none. Changing this moves every key of every cluster.
-fn member_tokens(member: &Member) -> impl Iterator<Item = Token> {
+fn member_tokens(member: &Member, owns_label: bool) -> impl Iterator<Item = Token> {
     let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
+    // Without its id, all its tokens would collide with those of the label's owner, and it would get no keys.
+    if !owns_label {
+        bytes.extend(member.id.0.to_le_bytes());
+    }
     (0..member.vnodes).map(move |vnode| {
-        bytes[member.label.len() + 1..].copy_from_slice(&vnode.to_le_bytes());
+        bytes[member.label.len() + 1..][..2].copy_from_slice(&vnode.to_le_bytes());
         Token(xxh3_64(&bytes))
     })
 }

@@ -18,7 +18,7 @@ pub struct NaiveRing {
 }
 
 impl NaiveRing {
-    /// Places the members' tokens.
+    /// Places the members' tokens. Their labels must differ, as those of a topology do.
     pub fn new(members: &[Member], copies: u8) -> NaiveRing {
         let mut claims = Vec::new();
         for member in members {

@@ -73,6 +73,16 @@ fn adding_vnodes_keeps_existing_tokens() {
 }
 
 #[test]
+fn members_with_one_label_all_get_keys() {
+    let mut members = [member(1, "cache", 8), member(2, "cache", 8), member(3, "cache", 8), member(4, "spare", 8)];
+    let ring = Ring::new(&members, 4);
+    assert_eq!(ring.tokens().count(), 4 * 8);
+    assert!(ring.ranges().all(|(_, owners)| owners.len() == 4));
+    members.reverse();
+    assert_eq!(Ring::new(&members, 4), ring);
+}
+
+#[test]
 fn smaller_label_wins_token_collision() {
     let (early, late) = (member(1, "b", 1), member(2, "a", 1));
     let claims = [(Token(7), &early), (Token(7), &late), (Token(9), &early)];
