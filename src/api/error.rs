@@ -12,7 +12,7 @@ use std::borrow::{Borrow, Cow};
 
 use crate::node::NodeOutage;
 use crate::storage::StorageError;
-use crate::types::{Diagnostic, ErrorCode, LimitError, Value, Version, error_with_diagnostic, escape};
+use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Version, error_with_diagnostic, escape};
 
 /// Any failure of a [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
 /// [an error type of its own](crate::Error).
@@ -164,6 +164,16 @@ pub enum Error {
 error_with_diagnostic!(Error, Limit(LimitError), Outage(NodeOutage), Storage(StorageError));
 
 impl Error {
+    /// Returns the error for a change of `key` that has written nothing.
+    pub(crate) fn unchanged(key: &Key, reason: Unchanged) -> Error {
+        let key = key.bytes().escape_ascii().to_string();
+        match reason {
+            Unchanged::Condition(found) => Error::ConditionFailed { key, found },
+            Unchanged::NotANumber => Error::NotANumber { key },
+            Unchanged::Overflow { number, by } => Error::Overflow { key, number, by },
+        }
+    }
+
     /// Returns the code that users search for, such as `KV-E201`.
     pub fn code(&self) -> ErrorCode {
         match self {

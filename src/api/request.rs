@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::error::Error;
 use super::report::{PairReport, RepairReport, RestartReport, RingChangeReport};
 use crate::node::ClientOp;
-use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Unchanged, Value};
+use crate::types::{Key, KeyChange, Level, LimitError, Time, Transaction, Value};
 
 /// A client's request for one key, or a transaction.
 #[derive(Clone, Debug)]
@@ -95,18 +95,6 @@ impl KeyAction {
             KeyAction::Delete => ClientOp::Delete,
             KeyAction::Change(change) => ClientOp::Change { change, expires },
             KeyAction::Transaction(transaction) => ClientOp::Transaction(transaction),
-        }
-    }
-}
-
-impl Error {
-    /// Returns the error for a change of `key` that has written nothing.
-    pub(crate) fn unchanged(key: &Key, reason: Unchanged) -> Error {
-        let key = key.bytes().escape_ascii().to_string();
-        match reason {
-            Unchanged::Condition(found) => Error::ConditionFailed { key, found },
-            Unchanged::NotANumber => Error::NotANumber { key },
-            Unchanged::Overflow { number, by } => Error::Overflow { key, number, by },
         }
     }
 }
