@@ -13,7 +13,7 @@ use crate::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
     RequestOptions, TransactionReport,
 };
-use crate::types::{Entry, Key, KeyChange, KeyWrite, Time, Transaction, TransactionDraft, Value, Version};
+use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
 /// Executes `begin`, `switch`, `commit` or `abort`.
 pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -> Result<Response, CommandError> {
@@ -295,14 +295,9 @@ impl<B: Backend> InTransaction<'_, B> {
     fn change(&mut self, key: Vec<u8>, change: &KeyChange, options: &RequestOptions) -> Result<KeyAccess, Error> {
         KeyAction::Change(change.clone()).check_limits(self.backend.max_value())?;
         let key = Key::new(key)?;
-        let old = self.read(&key, options)?;
-        // A value that the transaction has written has no version yet.
-        let entry = Entry::new(old.value.clone(), self.draft()?.version(&key).unwrap_or(Version::ZERO), None);
-        let (value, _) = change.apply(Some(&entry), Time(0), None).map_err(|reason| Error::unchanged(&key, reason))?;
-        let write = match (change, value) {
-            (KeyChange::Increment(_), value) if old.value.is_some() => KeyWrite { value, ..old },
-            (_, value) => value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, options.ttl)),
-        };
+        self.read(&key, options)?;
+        let changed = self.draft()?.changed(&key, change, options.ttl);
+        let write = changed.map_err(|reason| Error::unchanged(&key, reason))?;
         self.add(key, write)
     }
 

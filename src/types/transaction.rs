@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::intent::{Intent, TransactionId};
 use super::key::Key;
 use super::limits::{LimitError, MAX_TRANSACTION_KEY_BYTES, MAX_TRANSACTION_KEYS};
-use super::update::{Condition, Lineage};
+use super::update::{Condition, KeyChange, Lineage, Unchanged};
 use super::{Entry, Time, Value, Version};
 
 /// Reads and writes of several keys that take effect at one moment, or not at all.
@@ -130,9 +130,18 @@ impl TransactionDraft {
         written.or_else(|| self.seen.get(key).map(of_entry)).unwrap_or(KeyWrite::DELETE)
     }
 
-    /// Returns the version of the value that it has read, unless it has written the key since.
-    pub fn version(&self, key: &Key) -> Option<Version> {
-        if self.transaction.writes.contains_key(key) { None } else { self.seen.get(key).map(|entry| entry.version) }
+    /// Returns the write that `change` makes of a key that it [knows](TransactionDraft::knows). A new value expires after
+    /// `ttl`, but an increment keeps the expiry of the old one.
+    pub(crate) fn changed(&self, key: &Key, change: &KeyChange, ttl: Option<Time>) -> Result<KeyWrite, Unchanged> {
+        let old = self.get(key);
+        // A value that the transaction has written has no version yet.
+        let seen = self.seen.get(key).filter(|_| !self.transaction.writes.contains_key(key));
+        let entry = Entry::new(old.value.clone(), seen.map_or(Version::ZERO, |entry| entry.version), None);
+        let (value, _) = change.apply(Some(&entry), Time(0), None)?;
+        Ok(match (change, value) {
+            (KeyChange::Increment(_), value) if old.value.is_some() => KeyWrite { value, ..old },
+            (_, value) => value.map_or(KeyWrite::DELETE, |value| KeyWrite::put(value, ttl)),
+        })
     }
 
     /// Notes what a read has found, and when that value `expires`. The commit fails if the key has changed by then.
