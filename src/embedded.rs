@@ -4,10 +4,12 @@
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
 //! Tests: `tests/embedded` use the public API; `tests/shuttle/main.rs` explores thread schedules; `open/tests.rs` crashes at
-//! every step; `tests.rs` plays random programs against a model; `inline/tests.rs` covers the driver.
+//! every step; `tests.rs` plays random programs against a model; `tests/bank.rs` ignores errors while disks fail;
+//! `inline/tests.rs` covers the driver.
 
 mod batch;
 mod builder;
+mod closure;
 mod error;
 pub mod inline;
 mod inner;
@@ -16,6 +18,7 @@ mod locks;
 mod maintenance;
 mod open;
 mod repair;
+mod reservations;
 mod servers;
 mod settings;
 mod stats;
@@ -48,7 +51,8 @@ use maintenance::StoreHandle;
 /// With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
 /// [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
 /// acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
-/// skew. A [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically.
+/// skew. A [`transaction`](KeyValueStore::transaction) reads and writes several keys atomically. In its
+/// closure, and in that of `update`, the store refuses every call that reads or writes keys, or changes the servers.
 ///
 /// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
 /// server's table is in memory, so memory grows with the number of keys, and the log with the data.
@@ -116,6 +120,23 @@ impl KeyValueStore {
         if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
     }
 
+    /// Begins the method `call`, which reads or writes keys, or changes the ring. Fails in a fork, and in a closure of this
+    /// store, which then writes nothing.
+    #[inline]
+    fn enter(&self, call: &'static str) -> Result<&StoreInner, Error> {
+        let inner = self.try_inner()?;
+        closure::check_outside(inner, call)?;
+        Ok(inner)
+    }
+
+    /// Like [`KeyValueStore::enter`], for a method that returns no `Result`. In a closure it goes on: the transaction or
+    /// update reports the refusal, so the answer cannot lead to a write.
+    fn enter_infallible(&self, call: &'static str) -> &StoreInner {
+        let inner = self.inner();
+        let _ = closure::check_outside(inner, call);
+        inner
+    }
+
     /// Writes `value` under `key`, replacing any earlier value.
     ///
     /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the [sync policy](Builder::sync) says.
@@ -132,7 +153,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.write(key.as_ref(), value.as_ref(), None)
+        self.write("set", key.as_ref(), value.as_ref(), None)
     }
 
     /// Returns the value of `key`, or `None` if it has none.
@@ -150,7 +171,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        Ok(self.get_shared(key)?.map(|value| value.to_vec()))
+        Ok(self.read("get", key.as_ref())?.map(|value| value.to_vec()))
     }
 
     /// Like [`KeyValueStore::get`], without copying: the bytes are shared with the server's cache.
@@ -164,9 +185,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get_shared(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
-        let inner = self.try_inner()?;
-        let entry = inner.get(Key::new(key.as_ref())?)?;
-        Ok(entry.and_then(|entry| entry.value))
+        self.read("get_shared", key.as_ref())
     }
 
     /// Returns true if `key` has a value.
@@ -180,7 +199,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn exists(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        Ok(self.get_shared(key)?.is_some())
+        Ok(self.read("exists", key.as_ref())?.is_some())
     }
 
     /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if it had been removed.
@@ -196,7 +215,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn set_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<(), Error> {
-        self.write(key.as_ref(), value.as_ref(), Some(micros(ttl)))
+        self.write("set_with_ttl", key.as_ref(), value.as_ref(), Some(micros(ttl)))
     }
 
     /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire.
@@ -217,7 +236,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<Duration>>, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("ttl")?;
         let entry = inner.get(Key::new(key.as_ref())?)?;
         let left = |at: Time| Duration::from_micros(at.since(inner.now()).0);
         Ok(entry.map(|entry| entry.expires.map(left)))
@@ -260,11 +279,19 @@ impl KeyValueStore {
         self.inner().is_scratch.store(true, crate::types::sync::atomic::Ordering::Relaxed);
     }
 
-    fn write(&self, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {
+    #[inline]
+    fn read(&self, call: &'static str, key: &[u8]) -> Result<Option<Value>, Error> {
+        let inner = self.enter(call)?;
+        let entry = inner.get(Key::new(key)?)?;
+        Ok(entry.and_then(|entry| entry.value))
+    }
+
+    fn write(&self, call: &'static str, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {
+        let inner = self.enter(call)?;
         let key = Key::new(key)?;
-        let inner = self.try_inner()?;
         let value = inner.check_value(value)?;
 
+        inner.reservations.wait([key.token()]);
         // The stripe keeps this write out of an update of the key. It is taken before the version, because garbage
         // collection waits on the stripes for all writes that have an older version.
         let _shared = inner.stripes.share(key.token());

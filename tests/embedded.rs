@@ -3,6 +3,7 @@
 //! `embedded/process` is a program of its own, because it forks.
 
 mod api;
+mod closures;
 mod directory;
 mod durability;
 mod example_visits;

@@ -26,7 +26,7 @@ impl KeyValueStore {
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        self.write_many(pairs.into_iter(), None)
+        self.write_many("set_many", pairs.into_iter(), None)
     }
 
     /// Like [`KeyValueStore::set_many`], but each pair expires after `ttl`.
@@ -47,20 +47,24 @@ impl KeyValueStore {
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        self.write_many(pairs.into_iter(), Some(micros(ttl)))
+        self.write_many("set_many_with_ttl", pairs.into_iter(), Some(micros(ttl)))
     }
 
     fn write_many(
         &self,
+        call: &'static str,
         pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
         ttl: Option<Time>,
     ) -> Result<(), Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter(call)?;
+        // The user's iterator ends before a stripe is taken.
         let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
         let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
 
         for chunk in pairs.chunks(CHUNK) {
-            let _shared = inner.stripes.share_each(chunk.iter().map(|(key, _)| key.token()));
+            let tokens = || chunk.iter().map(|(key, _)| key.token());
+            inner.reservations.wait(tokens());
+            let _shared = inner.stripes.share_each(tokens());
             let puts = chunk.iter().map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
             for stored in inner.put_all(puts, |op| inner.stored(op)) {
                 stored?;
@@ -85,12 +89,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("remove_many")?;
         // The set drops repeated keys, which would be counted twice.
         let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
 
         let mut removed = 0;
         for chunk in Vec::from_iter(keys).chunks(CHUNK) {
+            inner.reservations.wait(chunk.iter().map(Key::token));
             // No other write may come between the read and the delete, or the count would be wrong.
             let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
             let old = inner.get_all(chunk, |op| inner.visible(op)).into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -119,7 +124,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("get_many")?;
         let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
 
         let mut values = Vec::new();

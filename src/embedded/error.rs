@@ -8,7 +8,7 @@ use std::fmt;
 use crate::api::Error as ClusterError;
 use crate::api::error::{known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
-use crate::types::{ErrorCode, LimitError};
+use crate::types::{Diagnostic, ErrorCode, LimitError};
 
 /// The error of a failed call. Its text says what happened and what to do.
 ///
@@ -19,9 +19,49 @@ use crate::types::{ErrorCode, LimitError};
 /// assert_eq!(error.kind(), ErrorKind::NoServer);
 /// assert_eq!(error.to_string(), "KV-E135 the store has no servers; add one with add_server()");
 /// ```
-pub struct Error(ClusterError);
+pub struct Error(Origin);
+
+enum Origin {
+    Cluster(ClusterError),
+    Library(Box<LibraryError>),
+}
+
+/// An error of a closure's run, which only the library can have.
+#[derive(Clone, Debug)]
+pub(super) struct LibraryError {
+    kind: ErrorKind,
+    diagnostic: Diagnostic,
+}
+
+impl LibraryError {
+    /// Returns E141 for a `step` in the closure of `method`. It has the kind of its `cause`, so that a caller handles a
+    /// failure in the same way whether or not the closure has passed it on.
+    pub fn step_failed(method: &str, step: &str, cause: &Error) -> LibraryError {
+        let message = format!("the {method} is aborted: its step '{step}' failed ({})", cause.code());
+        let diagnostic = Diagnostic::new(ErrorCode::StepFailed, message).unchanged();
+        LibraryError { kind: cause.kind(), diagnostic: diagnostic.hint(format!("the cause: {}", cause.text())) }
+    }
+
+    /// Returns E401 for a `call` on a store in the closure of its `method`.
+    pub fn in_closure(method: &str, call: &str) -> LibraryError {
+        let message = format!("{call}() cannot be called in the closure of {method}() of the same store");
+        let hint = "call it outside the closure, or use the Txn of one transaction() for all keys";
+        LibraryError { kind: ErrorKind::InClosure, diagnostic: Diagnostic::new(ErrorCode::Usage, message).hint(hint) }
+    }
+
+    /// Returns E203 for a closure that has given up after so many `runs`.
+    pub fn too_many_conflicts(runs: u32) -> LibraryError {
+        let message = format!("the closure has run {runs} times, and each time a key changed after it was read");
+        let hint =
+            "other writers wait one second for a closure, so move slow work and waits for other threads out of it";
+        let diagnostic = Diagnostic::new(ErrorCode::Unavailable, message).unchanged().hint(hint);
+        LibraryError { kind: ErrorKind::Conflict, diagnostic }
+    }
+}
 
 /// The category of an [`Error`], for callers that act on it. Nothing was changed, unless the variant says otherwise.
+///
+/// E141, a failed step of a transaction, has the category of its cause. It has never changed anything.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -38,8 +78,10 @@ pub enum ErrorKind {
     NoQuorum,
     /// E202: fewer servers than the level needs have answered. A write may or may not take effect.
     Timeout,
-    /// E203: every attempt of a transaction has met a conflict.
+    /// E203: every run of the closure of a transaction or an update has met a conflict.
     Conflict,
+    /// E401: the closure of a transaction or an update has called its own store.
+    InClosure,
     /// E301: another thread is adding or removing a server.
     ChangeInProgress,
     /// E302: the last server holds keys.
@@ -61,7 +103,11 @@ pub enum ErrorKind {
 impl Error {
     /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
-        match self.0.code() {
+        let error = match &self.0 {
+            Origin::Cluster(error) => error,
+            Origin::Library(error) => return error.kind,
+        };
+        match error.code() {
             ErrorCode::InvalidKey
             | ErrorCode::TooLarge
             | ErrorCode::InvalidName
@@ -90,14 +136,31 @@ impl Error {
         }
     }
 
-    /// Returns true if a failed write may take effect all the same. Read the key to find out.
+    /// Returns true if a failed write may take effect all the same, as late as when the store is opened again. So a read
+    /// that does not find the write does not prove that it has failed.
+    ///
+    /// Mend the disk and open the store again. Then repeat the call only if applying it twice does no harm, as with
+    /// [`set`](super::KeyValueStore::set) or [`remove`](super::KeyValueStore::remove). A change that must apply once, such as
+    /// an increment, belongs in a [`transaction`](super::KeyValueStore::transaction) that also writes a key of its own as a
+    /// mark, and that does nothing if the mark exists. Such a transaction can be repeated until it succeeds.
     pub fn is_indeterminate(&self) -> bool {
-        self.0.is_indeterminate()
+        matches!(&self.0, Origin::Cluster(error) if error.is_indeterminate())
     }
 
     /// Returns the code that the text begins with, such as `KV-E201`.
     pub fn code(&self) -> &'static str {
-        self.0.code().name()
+        match &self.0 {
+            Origin::Cluster(error) => error.code().name(),
+            Origin::Library(error) => error.diagnostic.code.unwrap_or(ErrorCode::Unknown).name(),
+        }
+    }
+
+    /// Returns the text after the code.
+    fn text(&self) -> String {
+        match &self.0 {
+            Origin::Cluster(error) => library_text(error).unwrap_or_else(|| error.diagnostic().without_code()),
+            Origin::Library(error) => error.diagnostic.without_code(),
+        }
     }
 }
 
@@ -112,10 +175,7 @@ impl fmt::Debug for Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match library_text(&self.0) {
-            Some(text) => write!(f, "{} {text}", self.code()),
-            None => write!(f, "{}", self.0),
-        }
+        write!(f, "{} {}", self.code(), self.text())
     }
 }
 
@@ -154,7 +214,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
         ),
         ClusterError::WriteTimeout { needed, acks, missing } => format!(
             "the consistency level needs {needed} servers, {} answered{}: the write may or may not take effect; check \
-             the disk, open the store again, then read the key, or write it again",
+             the disk, then open the store again; repeat the write only if applying it twice does no harm",
             acks.len(),
             reasons(missing)
         ),
@@ -176,7 +236,8 @@ fn library_text(error: &ClusterError) -> Option<String> {
             if *is_disk_full { "free some space" } else { "check the disk" }
         ),
         ClusterError::CommitUnknown { missing } => format!(
-            "the transaction may or may not have committed{}; check the disk, open the store again, then read its keys",
+            "the transaction may or may not have committed{}; check the disk, then open the store again; repeat it only \
+             if applying it twice does no harm, or if it checks a key that it writes to mark itself as done",
             reasons(missing)
         ),
         ClusterError::ChangeInProgress { percent } => format!(
@@ -278,26 +339,35 @@ fn storage_text(error: &StorageError) -> Option<String> {
 
 impl From<ClusterError> for Error {
     fn from(error: ClusterError) -> Error {
-        Error(error)
+        Error(Origin::Cluster(error))
+    }
+}
+
+impl From<LibraryError> for Error {
+    fn from(error: LibraryError) -> Error {
+        Error(Origin::Library(Box::new(error)))
     }
 }
 
 impl From<LimitError> for Error {
     fn from(error: LimitError) -> Error {
-        Error(error.into())
+        Error(Origin::Cluster(error.into()))
     }
 }
 
 impl From<StorageError> for Error {
     fn from(error: StorageError) -> Error {
-        Error(error.into())
+        Error(Origin::Cluster(error.into()))
     }
 }
 
 /// Unwraps the error for the program, whose users need the text with commands and flags.
 impl From<Error> for ClusterError {
-    fn from(Error(error): Error) -> ClusterError {
-        error
+    fn from(Error(origin): Error) -> ClusterError {
+        match origin {
+            Origin::Cluster(error) => error,
+            Origin::Library(error) => ClusterError::Relayed(error.diagnostic),
+        }
     }
 }
 

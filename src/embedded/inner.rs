@@ -4,6 +4,7 @@ use std::slice;
 
 use super::inline::{FinishedOp, InlineDriver, RunningOp};
 use super::locks::{LockStripes, RingGuard, RingLock};
+use super::reservations::Reservations;
 use super::settings::StoreSettings;
 use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts, ReadOrWrite};
@@ -24,6 +25,7 @@ pub struct StoreInner {
     pub driver: InlineDriver,
     pub settings: StoreSettings,
     pub stripes: LockStripes,
+    pub reservations: Reservations,
     /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them.
     pub commits: RwLock<()>,
     pub ring_lock: RingLock,
@@ -50,6 +52,7 @@ impl StoreInner {
             driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
             settings,
             stripes: LockStripes::new(),
+            reservations: Reservations::new(),
             commits: RwLock::new(()),
             ring_lock: RingLock::default(),
             disk,

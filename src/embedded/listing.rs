@@ -1,7 +1,7 @@
 //! Counts, lists and iterates over the keys of all servers.
 
 use std::collections::HashMap;
-use std::vec;
+use std::{mem, vec};
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
@@ -37,6 +37,8 @@ pub struct Iter {
     last: Option<Key>,
     /// True if another page follows.
     more: bool,
+    /// True if the store has refused the last call of `next`.
+    is_refused: bool,
 }
 
 impl KeyValueStore {
@@ -48,6 +50,7 @@ impl KeyValueStore {
     ///
     /// # Errors
     /// An item is an error if its value cannot be read, as for [`KeyValueStore::get`]. The next item is that of the next key.
+    /// In the closure of a [transaction](KeyValueStore::transaction) or an update, the only item is an error.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -59,7 +62,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn iter(&self) -> Iter {
-        self.scan_prefix("")
+        self.scan("iter", Vec::new())
     }
 
     /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys), because the ring scatters
@@ -73,14 +76,21 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Iter {
-        let prefix = prefix.as_ref().to_vec();
-        Iter { store: self.clone(), prefix, page: Vec::new().into_iter(), last: None, more: true }
+        self.scan("scan_prefix", prefix.as_ref().to_vec())
+    }
+
+    fn scan(&self, call: &'static str, prefix: Vec<u8>) -> Iter {
+        // The first item reports a refusal. But a closure that only makes the iterator must fail too.
+        let _ = self.enter(call);
+        Iter { store: self.clone(), prefix, page: Vec::new().into_iter(), last: None, more: true, is_refused: false }
     }
 
     /// Returns the number of keys that have a value. Writes of other threads meanwhile may or may not be counted.
     ///
     /// It looks at each key the first time, after the servers have changed, and while any key has a TTL. Otherwise it
     /// takes microseconds.
+    ///
+    /// A [transaction](KeyValueStore::transaction) or an update whose closure calls it fails: a commit cannot check a count.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -91,10 +101,12 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn len(&self) -> usize {
-        usize::try_from(count(self.inner())).unwrap_or(usize::MAX)
+        usize::try_from(count(self.enter_infallible("len"))).unwrap_or(usize::MAX)
     }
 
     /// Returns true if no key has a value. Takes O(deleted keys before the first live one).
+    ///
+    /// A transaction or an update whose closure calls it fails, as for [`KeyValueStore::len`].
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -105,7 +117,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
-        StoreScan::new(self.inner(), None, PAGE).all(|newest| !newest.visible)
+        StoreScan::new(self.enter_infallible("is_empty"), None, PAGE).all(|newest| !newest.visible)
     }
 
     /// Returns the keys that a server holds, as primary or as copy, in byte order. Takes O(keys).
@@ -121,7 +133,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn keys_for_server(&self, label: &str) -> Result<Vec<Vec<u8>>, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("keys_for_server")?;
         let topology = inner.driver.topology();
         let member = topology.find(label).filter(|member| *member.label == *label);
         let nodes = inner.driver.nodes();
@@ -153,15 +165,18 @@ impl Iterator for Iter {
     type Item = Result<(Vec<u8>, Vec<u8>), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        // The error is given once, or a loop that skips errors would never end. No key is used up, so an iterator that
+        // was refused in a closure goes on after it.
+        let entered = self.store.enter("iter");
+        let was_refused = mem::replace(&mut self.is_refused, entered.is_err());
+        if let Err(error) = entered {
+            return (!was_refused).then_some(Err(error));
+        }
+
         loop {
             let Some(KeyListing { key, visible, .. }) = self.page.next() else {
                 if !self.more {
                     return None;
-                }
-                // In a fork `list` would panic. The iterator gives the error once, and then ends.
-                if let Err(error) = self.store.try_inner() {
-                    self.more = false;
-                    return Some(Err(error.into()));
                 }
                 let (page, more) = self.store.list(self.last.as_ref(), PAGE);
                 self.last = page.last().map(|listed| listed.key.clone());

@@ -2,13 +2,12 @@
 //!
 //! None of them guards data, so a thread that panics while it holds one leaves nothing half done, and poisoning is ignored.
 //! A ring change that panicked is found in the topology, and resumed from there.
-
-use std::cell::Cell;
+//!
+//! None of them may be held while code of the user runs: a closure, an iterator, `AsRef`, `From` or `Drop`. That code may
+//! wait for another thread, which in turn waits for the lock.
 
 use crate::types::Token;
-use crate::types::sync::{
-    Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError, thread_local,
-};
+use crate::types::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 
 /// Enough stripes that threads on different keys hardly ever meet. Under shuttle they are meant to.
 const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
@@ -29,13 +28,11 @@ impl LockStripes {
 
     /// Locks the stripe of `token` for a plain write.
     pub fn share(&self, token: Token) -> RwLockReadGuard<'_, ()> {
-        check_may_wait();
         self.locks[stripe(token)].read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the stripe of `token` for a read-modify-write.
     pub fn own(&self, token: Token) -> RwLockWriteGuard<'_, ()> {
-        check_may_wait();
         self.locks[stripe(token)].write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -92,7 +89,6 @@ pub struct RingGuard<'a> {
 impl RingLock {
     /// Waits until no other thread has the right.
     pub fn wait(&self) -> RingGuard<'_> {
-        check_may_wait();
         let caller = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
         RingGuard { _ring: ring, _caller: Some(caller) }
@@ -100,7 +96,6 @@ impl RingLock {
 
     /// Returns `None` while another caller has the right.
     pub fn try_lock(&self) -> Option<RingGuard<'_>> {
-        check_may_wait();
         let caller = try_lock(&self.callers)?;
         // Only the background repair can hold this lock now. It is no reason to refuse the caller.
         let ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
@@ -119,34 +114,6 @@ fn try_lock(lock: &Mutex<()>) -> Option<MutexGuard<'_, ()>> {
         Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
         Err(TryLockError::WouldBlock) => None,
     }
-}
-
-thread_local! {
-    /// True while this thread runs the closure of an update or a transaction, and so may own stripes.
-    static IS_UPDATING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs the closure of an update. In it [`check_may_wait`] panics.
-pub fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
-    struct EndOfUpdate;
-    impl Drop for EndOfUpdate {
-        fn drop(&mut self) {
-            IS_UPDATING.with(|is_updating| is_updating.set(false));
-        }
-    }
-
-    IS_UPDATING.with(|is_updating| is_updating.set(true));
-    // A guard clears the flag even if the closure panics.
-    let _end = EndOfUpdate;
-    closure()
-}
-
-/// Panics in the closure of an update. A lock taken there might wait for the stripe that the same thread owns.
-fn check_may_wait() {
-    assert!(
-        !IS_UPDATING.with(Cell::get),
-        "the closure of KeyValueStore::update or transaction must not write to a store or change its servers"
-    );
 }
 
 #[cfg(test)]

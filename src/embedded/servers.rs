@@ -39,7 +39,9 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn add_server(&self, label: &str) -> Result<bool, Error> {
-        self.add_weighted_server(label, 1.0)
+        let inner = self.enter("add_server")?;
+        check_joiner(label, 1.0)?;
+        Ok(inner.add(&inner.ring_lock.wait(), label, 1.0)?)
     }
 
     /// Like [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
@@ -57,8 +59,8 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
+        let inner = self.enter("add_weighted_server")?;
         check_joiner(label, weight)?;
-        let inner = self.try_inner()?;
         Ok(inner.add(&inner.ring_lock.wait(), label, weight)?)
     }
 
@@ -75,8 +77,8 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn try_add_server(&self, label: &str) -> Result<bool, Error> {
+        let inner = self.enter("try_add_server")?;
         check_joiner(label, 1.0)?;
-        let inner = self.try_inner()?;
         Ok(inner.add(&inner.try_ring_lock()?, label, 1.0)?)
     }
 
@@ -101,7 +103,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("remove_server")?;
         was_there(inner.remove(&inner.ring_lock.wait(), label))
     }
 
@@ -119,7 +121,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("try_remove_server")?;
         was_there(inner.remove(&inner.try_ring_lock()?, label))
     }
 
@@ -213,7 +215,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn clear(&self) -> Result<(), Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("clear")?;
         let _alone = inner.ring_lock.wait();
         let topology = inner.changeable_topology()?;
         inner.publish_empty_ring(&topology)?;
@@ -239,7 +241,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn clear_data(&self) -> Result<(), Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("clear_data")?;
         Ok(inner.clear_data(&inner.ring_lock.wait())?)
     }
 }

@@ -61,6 +61,8 @@ struct ServerCounts {
 impl KeyValueStore {
     /// Returns the numbers of keys and copies, and how they are spread. Takes O(keys).
     ///
+    /// It only inspects, so the closure of a transaction may call it. The commit does not check the figures.
+    ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
     /// # for label in ["node1", "node2", "node3", "node4"] { store.add_server(label)?; }

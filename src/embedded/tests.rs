@@ -10,6 +10,7 @@
 //!
 //! Caveats: the store reads the wall clock, so a TTL is either zero or outlasts the test. The disk fails only by crashing.
 
+mod bank;
 mod model;
 mod program;
 

@@ -8,9 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::closure::ClosureRun;
 use super::inline::FinishedOp;
 use super::inner::{StoreInner, planned};
-use super::{Error, KeyValueStore, locks, micros};
+use super::reservations::Retries;
+use super::{Error, KeyValueStore, micros};
 use crate::api::Error as ClusterError;
 use crate::api::error::outcome::{self, ReadOrWrite};
 use crate::protocol::operation::{Outcome, Unavailable};
@@ -18,15 +20,22 @@ use crate::protocol::transaction::{
     Clocks, Demand, KeyStep, Procedure, StepFailure, StepResult, StepSuccess, TransactionError,
 };
 use crate::types::sync::{Arc, PoisonError};
-use crate::types::{Entry, Found, Key, KeyWrite, Level, NodeId, Time, Transaction, TransactionDraft, TransactionId};
+use crate::types::{
+    Entry, Expiry, Found, Key, KeyChange, KeyWrite, Level, NodeId, Time, Token, Transaction, TransactionDraft,
+    TransactionId, escape, parse_integer,
+};
 
 /// The reads and writes of one run of a [transaction](KeyValueStore::transaction).
 ///
 /// A key is read from the store at most once. Writes wait for the commit, and later reads of the same run see them.
+///
+/// Each call is a *step*. Once a step has failed, all later steps fail with E141, and the transaction writes nothing, even
+/// if the closure ignores the errors.
 #[derive(Debug)]
 pub struct Txn<'a> {
     inner: &'a StoreInner,
     draft: TransactionDraft,
+    run: ClosureRun,
 }
 
 impl Txn<'_> {
@@ -35,22 +44,37 @@ impl Txn<'_> {
     /// # Errors
     /// As [`KeyValueStore::get`].
     pub fn get(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, Error> {
-        let key = Key::new(key.as_ref())?;
-        if !self.draft.knows(&key) {
-            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority());
-            let entry = self.inner.visible(self.inner.run(started))?;
-            let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
-            self.draft.observe(key.clone(), found, None);
-        }
-        Ok(self.draft.get(&key).value.map(|value| value.to_vec()))
+        self.step("get", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.map(|value| value.to_vec())))
     }
 
-    /// Writes `value` under `key` at the commit.
+    /// Returns true if `key` has a value.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    pub fn exists(&mut self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        self.step("exists", key.as_ref(), |txn, key| Ok(txn.read(&key)?.value.is_some()))
+    }
+
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire. A TTL that this
+    /// transaction has set is returned whole, because it begins at the commit.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    pub fn ttl(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Option<Duration>>, Error> {
+        self.step("ttl", key.as_ref(), |txn, key| {
+            let found = txn.read(&key)?;
+            let now = txn.inner.now();
+            let left = found.expires(now).map(|at| Duration::from_micros(at.since(now).0));
+            Ok(found.value.map(|_| left))
+        })
+    }
+
+    /// Writes `value` under `key` at the commit. The value has no TTL.
     ///
     /// # Errors
     /// E130, E131: the key or value is outside the limits.
     pub fn set(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.write(key.as_ref(), value.as_ref(), None)
+        self.step("set", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::Never))
     }
 
     /// Like [`Txn::set`], but the value expires `ttl` after the commit.
@@ -58,7 +82,37 @@ impl Txn<'_> {
     /// # Errors
     /// As [`Txn::set`].
     pub fn set_with_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<(), Error> {
-        self.write(key.as_ref(), value.as_ref(), Some(micros(ttl)))
+        self.step("set_with_ttl", key.as_ref(), |txn, key| txn.write(key, value.as_ref(), Expiry::After(micros(ttl))))
+    }
+
+    /// Like [`Txn::set`], but the value expires when the key's present value would have, as with `KEEPTTL` in Redis. It
+    /// reads the key.
+    ///
+    /// # Errors
+    /// As [`Txn::get`] and [`Txn::set`].
+    pub fn set_keep_ttl(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.step("set_keep_ttl", key.as_ref(), |txn, key| {
+            let expiry = txn.read(&key)?.expiry;
+            txn.write(key, value.as_ref(), expiry)
+        })
+    }
+
+    /// Adds `by` to the number under `key` at the commit, and returns the sum. An absent key counts as 0, and a TTL stays as
+    /// it is, as for [`KeyValueStore::increment`].
+    ///
+    /// # Errors
+    /// E137: the value is not a whole number of 64 bits, or the sum would not be. Others as for [`Txn::get`] and
+    /// [`Txn::set`].
+    pub fn increment(&mut self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
+        self.step("increment", key.as_ref(), |txn, key| {
+            txn.read(&key)?;
+            let changed = txn.draft.changed(&key, &KeyChange::Increment(by), None);
+            let KeyWrite { value, expiry } = changed.map_err(|reason| ClusterError::unchanged(&key, reason))?;
+            let text = value.unwrap_or_default();
+            let Some(sum) = parse_integer(&text) else { unreachable!("an increment writes an integer") };
+            txn.write(key, &text, expiry)?;
+            Ok(sum)
+        })
     }
 
     /// Deletes `key` at the commit.
@@ -66,12 +120,42 @@ impl Txn<'_> {
     /// # Errors
     /// E130: the key is outside the limits.
     pub fn remove(&mut self, key: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.draft.write(Key::new(key.as_ref())?, KeyWrite::DELETE);
-        Ok(())
+        self.step("remove", key.as_ref(), |txn, key| {
+            txn.draft.write(key, KeyWrite::DELETE);
+            Ok(())
+        })
     }
 
-    fn write(&mut self, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {
-        self.draft.write(Key::new(key)?, KeyWrite::put(self.inner.check_value(value)?, ttl));
+    /// Does the `work` of the method `name`, unless an earlier step has failed. Every public method goes through here, so
+    /// that no error can be ignored.
+    fn step<T>(
+        &mut self,
+        name: &str,
+        key: &[u8],
+        work: impl FnOnce(&mut Self, Key) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.run.check()?;
+        let result = Key::new(key).map_err(Error::from).and_then(|key| work(self, key));
+        if let Err(cause) = &result {
+            self.run.fail(&format!("{name} {}", escape::abbreviated(key)), cause);
+        }
+        result
+    }
+
+    /// Returns the key's value as the transaction sees it. It asks the servers only the first time.
+    fn read(&mut self, key: &Key) -> Result<KeyWrite, Error> {
+        if !self.draft.knows(key) {
+            let started = &mut self.inner.driver.start_get(key.clone(), self.inner.majority());
+            let entry = self.inner.visible(self.inner.run(started))?;
+            let expires = entry.as_ref().and_then(|entry| entry.expires);
+            let found = entry.and_then(|entry| Some((entry.value.clone()?, entry.id())));
+            self.draft.observe(key.clone(), found, expires);
+        }
+        Ok(self.draft.get(key))
+    }
+
+    fn write(&mut self, key: Key, value: &[u8], expiry: Expiry) -> Result<(), Error> {
+        self.draft.write(key, KeyWrite { value: Some(self.inner.check_value(value)?), expiry });
         Ok(())
     }
 }
@@ -80,53 +164,81 @@ impl KeyValueStore {
     /// Runs `body` as a transaction, and returns its result. All its reads and writes take effect at one moment, or none
     /// does, even if the process is killed. After a power loss that holds only with [`SyncPolicy::Always`](crate::SyncPolicy).
     ///
-    /// If a key that `body` has read changes before the commit, `body` runs again. So it must have no other effects, and a
-    /// run that is discarded may see values that never held together. If `body` returns an error, nothing is written.
-    ///
-    /// After eight conflicts, all other writes wait while `body` runs, so that every transaction ends.
-    ///
-    /// # Panics
-    /// If `body` writes to a store other than through its [`Txn`], or changes its servers.
-    ///
-    /// # Errors
-    /// The error of `body`. E131: it names more than 100,000 keys. E201, E120: a key has no majority of working servers;
-    /// nothing was written. E202: it may have committed; open the store again, and read its keys.
+    /// Nothing is written if `body` returns an error or panics, or if a step of its [`Txn`] has failed.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
     /// # store.add_server("node1")?;
-    /// store.set("todo", "water the plants")?;
-    /// let has_moved = store.transaction(|txn| {
-    ///     let Some(task) = txn.get("todo")? else { return Ok(false) };
-    ///     txn.remove("todo")?;
-    ///     txn.set("done", task)?;
+    /// store.set("ann", "100")?;
+    /// let has_paid = store.transaction(|txn| {
+    ///     if txn.exists("paid:17")? {
+    ///         return Ok(false);
+    ///     }
+    ///     txn.increment("ann", -30)?;
+    ///     txn.increment("bob", 30)?;
+    ///     txn.set("paid:17", "")?;
     ///     Ok::<_, kvsim::Error>(true)
     /// })?;
-    /// assert!(has_moved && store.exists("done")? && !store.exists("todo")?);
+    /// assert!(has_paid && store.get("ann")? == Some(b"70".to_vec()));
     /// # Ok::<(), kvsim::Error>(())
     /// ```
+    ///
+    /// # Conflicts
+    /// If a key that `body` has read changes before the commit, `body` runs again, also if it has failed. So it must have no
+    /// other effects, and a run that is discarded may see values that never held together.
+    ///
+    /// The store holds no lock while `body` runs. After four conflicts the transaction reserves its keys: other writes of
+    /// these keys wait until it ends, but at most one second for each reservation. It gives up when three reservations have
+    /// run out. So a `body` that uses busy keys should take well under a second.
+    ///
+    /// # Calls on the store
+    /// `body` must reach keys through its `Txn`. The store and its clones refuse with E401 every call from `body` that reads
+    /// or writes keys or changes the servers, including `transaction` and an [`Iter`](crate::Iter) that was made earlier. The
+    /// refusal is a failed step. [`len`](KeyValueStore::len) and [`is_empty`](KeyValueStore::is_empty) still answer, but
+    /// are failed steps too. Calls that only inspect, such as [`stats`](KeyValueStore::stats) and
+    /// [`servers`](KeyValueStore::servers), are allowed, and so is [`sync`](KeyValueStore::sync).
+    ///
+    /// Two kinds of calls are neither refused nor part of the transaction: calls on another store, and calls from another
+    /// thread, even one that `body` has started. The commit does not check their reads. Their writes happen once in each
+    /// run, and stay if the transaction fails. To take part, a scoped thread can borrow the `Txn`.
+    ///
+    /// # Errors
+    /// The error of `body`. E141: `body` has ignored a failed step, which the error names. E131: it names more than 100,000
+    /// keys. E201, E120: a key has no majority of working servers. E203: it has given up after conflicts. Nothing was written
+    /// after these.
+    ///
+    /// E202: it may have committed. The example above is safe to repeat then, because it marks itself as done: see
+    /// [`Error::is_indeterminate`].
     pub fn transaction<T, E: From<Error>>(&self, mut body: impl FnMut(&mut Txn) -> Result<T, E>) -> Result<T, E> {
-        let inner = self.try_inner().map_err(Error::from)?;
-        for conflicts in 0..MAX_CONFLICTS {
-            let all_stripes = (conflicts >= OPTIMISTIC_RUNS).then(|| inner.stripes.own_all());
-            let mut txn = Txn { inner, draft: TransactionDraft::default() };
-            let result = locks::without_writes(|| body(&mut txn));
+        let inner = self.enter("transaction")?;
+        let mut retries = Retries::new(&inner.reservations);
+        loop {
+            let run = ClosureRun::new("transaction");
+            let mut txn = Txn { inner, draft: TransactionDraft::default(), run: run.clone() };
+            let result = run.call(inner, || body(&mut txn));
+            let steps = run.check();
 
             let mut transaction = txn.draft.into_transaction();
-            // An error is validated too: it may come from values that never held together.
-            if result.is_err() {
+            // A failed run is validated too: its error may come from values that never held together.
+            if result.is_err() || steps.is_err() {
                 transaction.writes.clear();
             }
-            let tokens = || transaction.keys().into_iter().map(Key::token);
-            let _alone = all_stripes.unwrap_or_else(|| inner.stripes.own_each(tokens()));
-            match inner.commit(transaction) {
-                Ok(_) => return result,
-                Err(ClusterError::ConditionFailed { .. }) => {}
-                Err(error) => return Err(Error::from(error).into()),
+            let tokens: Vec<Token> = transaction.keys().into_iter().map(Key::token).collect();
+            retries.wait_to_write(transaction.writes.keys().map(Key::token));
+            // The stripes are released before the user's code converts an error or drops a result.
+            let committed = {
+                let _alone = inner.stripes.own_each(tokens.iter().copied());
+                inner.commit(transaction)
+            };
+
+            match (committed, steps) {
+                (Err(ClusterError::ConditionFailed { .. }), _) => retries.on_conflict(tokens)?,
+                // The failed step comes first, even if its cause has made the validation fail too.
+                (_, Err(failure)) => return result.and_then(|_| Err(failure.into())),
+                (Err(error), Ok(())) => return Err(Error::from(error).into()),
+                (Ok(_), Ok(())) => return result,
             }
         }
-        // Only values that expire can still change.
-        Err(Error::from(ClusterError::Contended { may_have_written: false }).into())
     }
 }
 
@@ -261,8 +373,3 @@ fn stored(op: FinishedOp) -> Result<(), Failure> {
         failed => Err(Box::new(failed)),
     }
 }
-
-/// The runs of a body beside other writes.
-const OPTIMISTIC_RUNS: u32 = 8;
-/// The runs after which a transaction gives up.
-const MAX_CONFLICTS: u32 = 100;

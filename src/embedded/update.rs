@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::closure::ClosureRun;
 use super::inner::StoreInner;
-use super::{Error, KeyValueStore, locks, micros};
+use super::reservations::Retries;
+use super::{Error, KeyValueStore, micros};
 use crate::api::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
 
@@ -22,7 +24,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("remove")?;
         inner.update(key.as_ref(), |old| {
             let existed = old.is_some();
             Ok((inner.removal(existed), existed))
@@ -44,7 +46,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("set_if_absent")?;
         let value = inner.check_value(value.as_ref())?;
         inner.update(key.as_ref(), |old| {
             if old.is_some() {
@@ -77,7 +79,7 @@ impl KeyValueStore {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("compare_and_set")?;
         let new = new.map(|value| inner.check_value(value)).transpose()?;
         inner.update(key.as_ref(), |old| {
             if old.and_then(|old| old.value.as_deref()) != expected {
@@ -94,14 +96,13 @@ impl KeyValueStore {
     /// Replaces the value of `key` by what `change` makes of it, and returns the new value. `None` means no value: `change`
     /// gets it where the key is absent, and returns it to remove the key.
     ///
-    /// A TTL stays as it is. `change` is called once, or not at all after an error. Other writes of the key wait
-    /// for it, so it should be quick; if it panics the key is unchanged.
-    ///
-    /// # Panics
-    /// If `change` writes to a store, or changes its servers: it would wait for itself. It may read.
+    /// A TTL stays as it is. `change` follows the rules for the closure of a [`transaction`](KeyValueStore::transaction): it
+    /// runs again if the value changes meanwhile, so it must have no other effects, and it must not read or write keys of
+    /// this store. If it panics, the key is unchanged.
     ///
     /// # Errors
-    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
+    /// E141: `change` has called the store. E203: `change` is too slow for so busy a key. Nothing was written after these.
+    /// Others as for [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the new value.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -116,17 +117,34 @@ impl KeyValueStore {
     pub fn update(
         &self,
         key: impl AsRef<[u8]>,
-        change: impl FnOnce(Option<&[u8]>) -> Option<Vec<u8>>,
+        mut change: impl FnMut(Option<&[u8]>) -> Option<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let inner = self.try_inner()?;
-        inner.update(key.as_ref(), |old| {
-            let new = locks::without_writes(|| change(old.and_then(|old| old.value.as_deref())));
-            let next = match &new {
-                Some(value) => Some(inner.successor(old, value)?),
-                None => inner.removal(old.is_some()),
-            };
-            Ok((next, new))
-        })
+        let inner = self.enter("update")?;
+        let key = Key::new(key.as_ref())?;
+        let mut retries = Retries::new(&inner.reservations);
+        loop {
+            let seen = inner.get(key.clone())?.and_then(|entry| entry.value);
+            let run = ClosureRun::new("update");
+            let new = run.call(inner, || change(seen.as_deref()));
+            run.check()?;
+
+            retries.wait_to_write([key.token()]);
+            let is_done = inner.read_and_write(key.clone(), |old| {
+                // `change` has seen only the value, so a newer version of the same value is no conflict.
+                if old.and_then(|old| old.value.as_ref()) != seen.as_ref() {
+                    return Ok((None, false));
+                }
+                let next = match &new {
+                    Some(value) => Some(inner.successor(old, value)?),
+                    None => inner.removal(old.is_some()),
+                };
+                Ok((next, true))
+            })?;
+            if is_done {
+                return Ok(new);
+            }
+            retries.on_conflict([key.token()])?;
+        }
     }
 
     /// Adds `by` to the number under `key`, and returns the sum. An absent key counts as 0. The value is decimal text, as
@@ -134,7 +152,8 @@ impl KeyValueStore {
     ///
     /// # Errors
     /// E137: the value is not a whole number of 64 bits, or the sum would not be; nothing was changed. Others as for
-    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the number may be increased or not.
+    /// [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the number may be increased or not, so a
+    /// repeated call may count twice: see [`Error::is_indeterminate`].
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -146,7 +165,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("increment")?;
         let key = key.as_ref();
         inner.update(key, |old| {
             let name = || key.escape_ascii().to_string();
@@ -177,7 +196,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
-        let inner = self.try_inner()?;
+        let inner = self.enter("set_ttl")?;
         inner.update(key.as_ref(), |old| {
             let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(micros));
             Ok((old.map(with_ttl), old.is_some()))
@@ -186,13 +205,24 @@ impl KeyValueStore {
 }
 
 impl StoreInner {
-    /// Reads a key and writes the entry that `change` returns, if any. No other write of the key comes between.
+    /// Waits for the reservations of a key, and then [reads and writes](StoreInner::read_and_write) it.
     fn update<T>(
         &self,
         key: &[u8],
         change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
     ) -> Result<T, Error> {
         let key = Key::new(key)?;
+        self.reservations.wait([key.token()]);
+        self.read_and_write(key, change)
+    }
+
+    /// Reads a key and writes the entry that `change` returns, if any. No other write of the key comes between, so `change`
+    /// must run no code of the user.
+    fn read_and_write<T>(
+        &self,
+        key: Key,
+        change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
+    ) -> Result<T, Error> {
         let _alone = self.stripes.own(key.token());
         let (next, result) = change(self.get(key.clone())?.as_ref())?;
         if let Some(next) = next {

@@ -4,8 +4,8 @@
 //! build this module only re-exports the standard library's.
 //!
 //! Caveats: shuttle treats every atomic as sequentially consistent, so it does not find an ordering that is too weak. The
-//! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a wait with a timeout has timed
-//! out as soon as the waiter runs again.
+//! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a parked thread has timed out as
+//! soon as it runs again, and a wait on a [`Condvar`] never times out.
 //!
 //! Tests: `tests/shuttle/main.rs` runs the store schedule by schedule; `tests/embedded/process/main.rs` covers forks.
 
@@ -22,7 +22,7 @@ pub(crate) type InterruptFlag = Arc<std::sync::atomic::AtomicBool>;
 pub(crate) use {
     arc_swap::ArcSwap,
     std::{
-        sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
+        sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
         thread, thread_local,
     },
 };
@@ -30,7 +30,7 @@ pub(crate) use {
 #[cfg(shuttle)]
 pub(crate) use {
     self::swap::ArcSwap,
-    shuttle::sync::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
+    shuttle::sync::{Condvar, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, atomic},
     shuttle::thread_local,
 };
 

@@ -136,6 +136,44 @@ fn committed_value_keeps_its_ttl() {
 }
 
 #[test]
+fn steps_read_and_keep_a_ttl() {
+    let hour = Duration::from_secs(3_600);
+    let store = with_servers(KeyValueStore::new());
+    store.set_many_with_ttl([("counted", "1"), ("kept", "1"), ("replaced", "1")], hour).unwrap();
+    let body = |txn: &mut Txn| {
+        assert!(txn.ttl("kept")?.flatten().is_some_and(|left| hour / 2 < left && left <= hour));
+        txn.increment("counted", 1)?;
+        txn.set_keep_ttl("kept", "2")?;
+        txn.set("replaced", "2")?;
+        assert_eq!(txn.ttl("absent")?, None);
+        txn.set_keep_ttl("absent", "2")?;
+        txn.set_with_ttl("new", "1", hour)?;
+        txn.increment("new", 1)?;
+        assert_eq!([txn.ttl("replaced")?, txn.ttl("new")?], [Some(None), Some(Some(hour))]);
+        Ok::<_, Error>(())
+    };
+    store.transaction(body).unwrap();
+    for (key, has_ttl) in [("counted", true), ("kept", true), ("replaced", false), ("absent", false), ("new", true)] {
+        assert_eq!(store.get(key).unwrap(), Some(b"2".to_vec()), "{key}");
+        assert_eq!(store.ttl(key).unwrap().flatten().is_some(), has_ttl, "{key}");
+    }
+}
+
+#[test]
+fn exists_and_increment_see_earlier_steps() {
+    let store = with_servers(KeyValueStore::new());
+    store.set("x", "7").unwrap();
+    let body = |txn: &mut Txn| {
+        assert_eq!((txn.exists("x")?, txn.increment("x", 1)?, txn.increment("x", -10)?), (true, 8, -2));
+        txn.remove("x")?;
+        assert_eq!((txn.exists("x")?, txn.increment("x", 3)?, txn.exists("x")?), (false, 3, true));
+        Ok::<_, Error>(())
+    };
+    store.transaction(body).unwrap();
+    assert_eq!(store.get("x").unwrap(), Some(b"3".to_vec()));
+}
+
+#[test]
 fn transfers_are_atomic_across_kill() {
     let directory = tempfile::tempdir().unwrap();
     for round in 1..=10 {

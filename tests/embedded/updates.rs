@@ -2,9 +2,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a call that fails fails its test")]
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use kvsim::{ErrorKind, KeyValueStore, Level};
 
@@ -103,31 +103,19 @@ fn oversized_update_changes_nothing() {
     assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"999"[..]));
 }
 
-/// A write inside an `update` closure panics. A read is allowed.
 #[test]
-fn store_survives_panicking_or_writing_closure() {
+fn update_runs_again_after_a_conflict() {
     let store = store();
-    store.set("key", "old").unwrap();
-    let writes: [&dyn Fn(&KeyValueStore); 5] = [
-        &|_| panic!("its own"),
-        &|store| store.set("key", "x").unwrap(),
-        &|store| store.set_many([("other", "x")]).unwrap(),
-        &|store| drop(store.update("other", |_| None)),
-        &|store| drop(store.try_add_server("node9")),
-    ];
-    for write in writes {
-        let update = || {
-            store.update("key", |_| {
-                write(&store);
-                None
-            })
-        };
-        assert!(catch_unwind(AssertUnwindSafe(update)).is_err());
-        assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"old"[..]));
-        store.set("other", "y").unwrap();
-    }
-    let copied = store.update("key", |_| store.get("other").unwrap());
-    assert_eq!(copied.unwrap().as_deref(), Some(&b"y"[..]), "it may read");
+    let append = |old: Option<&[u8]>| {
+        if old.is_none() {
+            let write = || store.set_with_ttl("key", "other", Duration::from_secs(3_600));
+            thread::scope(|scope| scope.spawn(write).join()).unwrap().unwrap();
+        }
+        Some([old.unwrap_or_default(), b"+own"].concat())
+    };
+    assert_eq!(store.update("key", append).unwrap().as_deref(), Some(&b"other+own"[..]));
+    assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"other+own"[..]));
+    assert!(store.ttl("key").unwrap().flatten().is_some());
 }
 
 /// The read may miss a value that another replica holds. A tombstone is therefore written even if the key seems absent.

@@ -54,6 +54,8 @@ fn calls() -> Vec<Error> {
         error(store.add_weighted_server("cid", 0.0)),
         error(store.increment("apple", 1)),
         error(store.increment("visits", i64::MAX)),
+        error(store.transaction(|_| store.get("apple"))),
+        error(store.transaction(|txn| Ok(txn.increment("apple", 1).is_ok()))),
     ];
     let changing = store.inner().ring_lock.wait();
     let in_progress = [error(store.try_add_server("cid")), error(store.try_remove_server("ann"))];
@@ -161,6 +163,7 @@ fn others() -> Vec<Error> {
         StorageError::Permission { path: file(), why: why() }.into(),
         StorageError::FromCopy { label: "ann".to_owned() }.into(),
         ClusterError::Forked.into(),
+        LibraryError::too_many_conflicts(7).into(),
         ClusterError::ChangeAborted { label: "ann".to_owned() }.into(),
         ClusterError::ReadTimeout { needed: 2, acks: Vec::new(), missing: vec![("ann".to_owned(), why().into())] }
             .into(),

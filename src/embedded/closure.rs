@@ -1,0 +1,89 @@
+//! Runs the user's closure of a transaction or an update, and keeps its first failed step.
+//!
+//! A closure may run several times, and only its last run counts. A call that it makes on the store itself would be no
+//! part of that run: a read would not be validated, and a write would take effect once for each run. So the store refuses
+//! such a call, and the refusal is a failed step. A run with a failed step writes nothing, whatever the closure returns.
+//!
+//! Caveat: a closure is known by its thread. Another thread that works for it looks like any other caller.
+
+use std::cell::RefCell;
+use std::mem::ManuallyDrop;
+use std::ptr;
+
+use super::error::{Error, LibraryError};
+use super::inner::StoreInner;
+use crate::types::sync::{Arc, OnceLock, thread_local};
+
+/// One run of a closure. It is shared, because a [`Txn`](super::Txn) may go to a scoped thread.
+#[derive(Clone, Debug)]
+pub struct ClosureRun {
+    /// The method that was given the closure: `transaction` or `update`.
+    method: &'static str,
+    /// E141 for the first step that has failed.
+    failure: Arc<OnceLock<LibraryError>>,
+}
+
+impl ClosureRun {
+    pub fn new(method: &'static str) -> ClosureRun {
+        ClosureRun { method, failure: Arc::default() }
+    }
+
+    /// Calls `closure`. Meanwhile [`check_outside`] refuses the calls of this thread on `store`.
+    pub fn call<T>(&self, store: &StoreInner, closure: impl FnOnce() -> T) -> T {
+        RUNS.with(|runs| runs.borrow_mut().push((ptr::from_ref(store), self.clone())));
+        // A guard ends the run even if the closure panics.
+        let _end = EndOfRun;
+        closure()
+    }
+
+    /// Fails with E141 once a step has failed.
+    pub fn check(&self) -> Result<(), Error> {
+        match self.failure.get() {
+            Some(failure) => Err(failure.clone().into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Notes that `step` has failed, unless an earlier one has.
+    pub fn fail(&self, step: &str, cause: &Error) {
+        self.failure.get_or_init(|| LibraryError::step_failed(self.method, step, cause));
+    }
+}
+
+/// Fails if this thread is in a closure of `store`. The method `call` is then a failed step of that closure's run.
+#[inline]
+pub fn check_outside(store: &StoreInner, call: &'static str) -> Result<(), Error> {
+    if RUNS.with(|runs| runs.borrow().is_empty()) { Ok(()) } else { check_runs(store, call) }
+}
+
+#[cold]
+fn check_runs(store: &StoreInner, call: &'static str) -> Result<(), Error> {
+    let run = RUNS.with(|runs| runs.borrow().iter().find(|(of, _)| ptr::eq(*of, store)).map(|(_, run)| run.clone()));
+    let Some(run) = run else { return Ok(()) };
+    run.check()?;
+    let refusal = LibraryError::in_closure(run.method, call).into();
+    run.fail(&format!("KeyValueStore::{call}"), &refusal);
+    Err(refusal)
+}
+
+/// Takes the innermost run from [`RUNS`] when it is dropped.
+struct EndOfRun;
+
+impl Drop for EndOfRun {
+    fn drop(&mut self) {
+        RUNS.with(|runs| {
+            let mut runs = runs.borrow_mut();
+            runs.pop();
+            // The list is never dropped, so an empty one must hold no memory.
+            runs.shrink_to_fit();
+        });
+    }
+}
+
+/// Runs with the addresses of their stores, the innermost last.
+type Runs = Vec<(*const StoreInner, ClosureRun)>;
+
+thread_local! {
+    /// The closures that this thread is in. It has no destructor, so that those of other thread-locals can use a store.
+    static RUNS: RefCell<ManuallyDrop<Runs>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+}

@@ -1,0 +1,186 @@
+//! Lets a transaction or an update through on busy keys, without a lock that is held while its closure runs.
+//!
+//! A closure first runs beside all other writes, and runs again after a conflict. So a slow closure would always lose
+//! against quick writers. After a few conflicts it therefore *reserves* its keys: it waits for the earlier reservations of
+//! these keys, and later writers of them wait for it.
+//!
+//! A reservation is a lease. It ends after [`LEASE`] even if its closure is still running, for example because that waits
+//! for one of the writers. So every wait ends. Reservations only make conflicts rare: each commit is still validated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::error::{Error, LibraryError};
+use crate::types::clock::time::MonotonicClock;
+use crate::types::sync::atomic::{AtomicBool, Ordering};
+use crate::types::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use crate::types::{Time, Token};
+
+/// The reservations of one store.
+#[derive(Debug)]
+pub struct Reservations {
+    /// True while `queue` has a reservation. Without one, a write takes no lock here.
+    has_any: AtomicBool,
+    queue: Mutex<Queue>,
+    /// Notified when a reservation leaves the queue.
+    released: Condvar,
+    clock: MonotonicClock,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    by_ticket: BTreeMap<u64, Reservation>,
+    next_ticket: u64,
+}
+
+#[derive(Debug)]
+struct Reservation {
+    tokens: BTreeSet<Token>,
+    /// The end of the lease; `None` while it waits for earlier reservations.
+    ends: Option<Time>,
+}
+
+impl Reservations {
+    pub fn new() -> Reservations {
+        Reservations {
+            has_any: AtomicBool::new(false),
+            queue: Mutex::default(),
+            released: Condvar::new(),
+            clock: MonotonicClock::start(),
+        }
+    }
+
+    /// Waits for the present reservations of the keys with these tokens. The caller must hold no stripe, because the
+    /// holder of a reservation may need it to commit.
+    #[inline]
+    pub fn wait(&self, tokens: impl IntoIterator<Item = Token>) {
+        // A write that misses a new reservation costs its holder one more run, so no ordering is needed.
+        if self.has_any.load(Ordering::Relaxed) {
+            self.wait_in_queue(tokens);
+        }
+    }
+
+    #[cold]
+    fn wait_in_queue(&self, tokens: impl IntoIterator<Item = Token>) {
+        let tokens = BTreeSet::from_iter(tokens);
+        let queue = self.lock();
+        let ticket = queue.next_ticket;
+        drop(self.wait_for_earlier(queue, ticket, &tokens));
+    }
+
+    /// Waits until no reservation before `ticket` holds one of `tokens`.
+    fn wait_for_earlier<'a>(
+        &self,
+        mut queue: MutexGuard<'a, Queue>,
+        ticket: u64,
+        tokens: &BTreeSet<Token>,
+    ) -> MutexGuard<'a, Queue> {
+        loop {
+            let now = self.clock.now();
+            let earlier = queue.by_ticket.range(..ticket).map(|(_, earlier)| earlier);
+            let blocking = earlier.filter(|earlier| !earlier.tokens.is_disjoint(tokens));
+            // A lease that has not begun has all its time left.
+            let left = blocking.map(|earlier| earlier.ends.map_or(LEASE, |ends| ends.since(now))).max();
+            let Some(left) = left.filter(|left| *left > Time(0)) else { return queue };
+            let woken = self.released.wait_timeout(queue, Duration::from_micros(left.0));
+            (queue, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Reserves keys, and waits until the lease begins. Returns the ticket.
+    fn reserve(&self, tokens: &BTreeSet<Token>) -> u64 {
+        let mut queue = self.lock();
+        let ticket = queue.next_ticket;
+        queue.next_ticket += 1;
+        queue.by_ticket.insert(ticket, Reservation { tokens: tokens.clone(), ends: None });
+        self.has_any.store(true, Ordering::Relaxed);
+
+        let mut queue = self.wait_for_earlier(queue, ticket, tokens);
+        let ends = self.clock.now().plus(LEASE);
+        queue.by_ticket.entry(ticket).and_modify(|own| own.ends = Some(ends));
+        ticket
+    }
+
+    /// Adds keys to a reservation. Returns false if its lease is over.
+    fn extend(&self, ticket: u64, tokens: &BTreeSet<Token>) -> bool {
+        let mut queue = self.lock();
+        let Some(own) = queue.by_ticket.get_mut(&ticket) else { return false };
+        own.tokens.extend(tokens);
+        own.ends.is_some_and(|ends| self.clock.now() < ends)
+    }
+
+    fn release(&self, ticket: u64) {
+        let mut queue = self.lock();
+        queue.by_ticket.remove(&ticket);
+        self.has_any.store(!queue.by_ticket.is_empty(), Ordering::Relaxed);
+        self.released.notify_all();
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The conflicts of one transaction or update. Dropping it releases the keys that it has reserved.
+pub struct Retries<'a> {
+    reservations: &'a Reservations,
+    conflicts: u32,
+    /// The number of reservations that it has made.
+    leases: u32,
+    /// The ticket of its present reservation.
+    ticket: Option<u64>,
+}
+
+impl<'a> Retries<'a> {
+    pub fn new(reservations: &'a Reservations) -> Retries<'a> {
+        Retries { reservations, conflicts: 0, leases: 0, ticket: None }
+    }
+
+    /// Waits until the keys with these tokens may be written. The holder of a reservation has waited already.
+    pub fn wait_to_write(&self, tokens: impl IntoIterator<Item = Token>) {
+        if self.ticket.is_none() {
+            self.reservations.wait(tokens);
+        }
+    }
+
+    /// Prepares the next run after a conflict of a run that has named these keys. Fails with E203 if there is to be none.
+    /// The caller must hold no stripe.
+    pub fn on_conflict(&mut self, tokens: impl IntoIterator<Item = Token>) -> Result<(), Error> {
+        self.conflicts = self.conflicts.saturating_add(1);
+        if self.conflicts < OPTIMISTIC_RUNS {
+            return Ok(());
+        }
+
+        let tokens = BTreeSet::from_iter(tokens);
+        // A conflict within the lease comes from a write that was under way, or from a key that is new in this run.
+        if self.ticket.is_some_and(|ticket| self.reservations.extend(ticket, &tokens)) {
+            return Ok(());
+        }
+        self.release();
+        if self.leases == MAX_LEASES {
+            return Err(LibraryError::too_many_conflicts(self.conflicts).into());
+        }
+        self.leases += 1;
+        self.ticket = Some(self.reservations.reserve(&tokens));
+        Ok(())
+    }
+
+    fn release(&mut self) {
+        if let Some(ticket) = self.ticket.take() {
+            self.reservations.release(ticket);
+        }
+    }
+}
+
+impl Drop for Retries<'_> {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+/// The runs of a closure before it reserves its keys.
+const OPTIMISTIC_RUNS: u32 = 4;
+/// The longest time for which one reservation holds up other writers. The documentation and the text of E203 name it.
+const LEASE: Time = Time::SECOND;
+/// The reservations after which a closure gives up. One would be too few: a busy machine may pause a thread for a lease.
+const MAX_LEASES: u32 = 3;
