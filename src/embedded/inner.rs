@@ -26,7 +26,8 @@ pub struct StoreInner {
     pub settings: StoreSettings,
     pub stripes: LockStripes,
     pub reservations: Reservations,
-    /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them.
+    /// Shared by the transactions that are committing. A get that meets an intent owns it, to wait for them, and so
+    /// does a clear.
     pub commits: RwLock<()>,
     pub ring_lock: RingLock,
     /// The files of all servers.

@@ -13,7 +13,7 @@ use crate::ring::Member;
 use crate::ring::topology::{Topology, TopologyRecord};
 use crate::storage::log::Log;
 use crate::types::sync::atomic::Ordering;
-use crate::types::sync::{Arc, thread};
+use crate::types::sync::{Arc, PoisonError, thread};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
 /// The data that a ring change moved, or its error.
@@ -226,7 +226,7 @@ impl KeyValueStore {
     }
 
     /// Removes all keys, once ring changes of other threads have ended; the servers stay. Writes that run at the same time
-    /// may be kept or not; those that begin after it returned are kept.
+    /// may be kept or not; those that begin after it returned are kept. A transaction is kept or removed as a whole.
     ///
     /// # Errors
     /// E136: a server's log has failed.
@@ -319,6 +319,8 @@ impl StoreInner {
         if topology.record().members.is_empty() {
             return Ok(());
         }
+        // A commit writes its keys at many versions. A clear between two of them would keep only a part.
+        let _no_commits = self.commits.write().unwrap_or_else(PoisonError::into_inner);
         // A new version is above that of every write so far, so the clear covers them all.
         let version = self.driver.clock().version();
         self.change(&topology, Change::Clear(version))?;

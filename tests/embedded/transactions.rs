@@ -174,6 +174,27 @@ fn exists_and_increment_see_earlier_steps() {
 }
 
 #[test]
+fn clear_keeps_all_of_a_commit_or_nothing() {
+    let store = with_servers(KeyValueStore::builder().vnodes(2).build().unwrap());
+    const KEYS: usize = 30;
+    for round in 0..20 {
+        let log_bytes = || store.stats().servers.iter().map(|server| server.log_bytes).sum::<u64>();
+        let before = log_bytes();
+        thread::scope(|scope| {
+            let write = || store.transaction(|txn| (0..KEYS).try_for_each(|key| txn.set(key.to_string(), "x")));
+            let writer = scope.spawn(move || write().unwrap());
+            // Each round clears at a later stage of the commit.
+            while log_bytes() < before + round * 1_000 && !writer.is_finished() {
+                thread::yield_now();
+            }
+            store.clear_data().unwrap();
+        });
+        assert!([0, KEYS].contains(&store.len()), "round {round}: {} keys", store.len());
+        store.clear_data().unwrap();
+    }
+}
+
+#[test]
 fn transfers_are_atomic_across_kill() {
     let directory = tempfile::tempdir().unwrap();
     for round in 1..=10 {
