@@ -161,7 +161,7 @@ impl LiveClient {
         let path = format!("/txn?consistency={}&timeout={}us", level.name(), self.config.timeout.0);
         let is_repeatable = transaction.writes.is_empty();
         let request =
-            NodeRequest { body: encode_request(transaction), is_repeatable, ..NodeRequest::new("POST", &path) };
+            NodeRequest { body: encode_request(transaction)?, is_repeatable, ..NodeRequest::new("POST", &path) };
 
         let (node, response) = match self.send(key, &request, options, transaction.timeout(self.config.timeout)) {
             Err(Error::WriteUnanswered { asked }) => {

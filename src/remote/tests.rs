@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::*;
 use crate::api::{Backend, Inspection, RequestOptions};
-use crate::types::{Key, Level};
+use crate::types::{Key, KeyWrite, Level, Transaction};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
@@ -379,4 +379,15 @@ fn write_to_a_node_that_dies_is_indeterminate() {
     let result = HttpClient::new().send(&contact("x", &address), request, Time(10_000_000));
     dying.join().unwrap();
     assert!(matches!(result, Err(NoResponse::Unsure(_))), "{:?}", result.err());
+}
+
+#[test]
+fn oversized_commit_is_not_sent() {
+    let (mut client, a, b) = pair(|_| None);
+    let key = Key::new("k").unwrap();
+    let write = KeyWrite::put(vec![b'v'; transaction::MAX_TRANSACTION_BODY].into(), None);
+    let transaction = Transaction { writes: [(key.clone(), write)].into(), ..Transaction::default() };
+    let error = client.commit(&key, &transaction, &RequestOptions::default()).unwrap_err();
+    assert!(error.code() == "KV-E131" && !error.is_indeterminate(), "{error}");
+    assert!(a.asked("POST").is_empty() && b.asked("POST").is_empty());
 }

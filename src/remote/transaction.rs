@@ -8,13 +8,14 @@
 //! ```
 //!
 //! The response has a list `values`, with a key, a value and a version for each `get`. Bytes that are not UTF-8 go into
-//! `key_base64` and `value_base64`.
+//! `key_base64` and `value_base64`. A request also uses those fields wherever they are shorter: JSON needs six bytes for a
+//! control character.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Diagnostic, Error, ErrorCode};
-use crate::types::{Condition, Expiry, Found, Key, KeyWrite, Time, Transaction, Value, escape};
+use crate::types::{Condition, Expiry, Found, Key, KeyWrite, LimitError, Time, Transaction, Value, escape};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -60,6 +61,15 @@ impl Item {
         Item { key, key_base64, value, value_base64, ..Item::default() }
     }
 
+    /// Moves the key and the value to their Base64 fields, where that is shorter.
+    fn shorten(&mut self) {
+        for (text, base64) in [(&mut self.key, &mut self.key_base64), (&mut self.value, &mut self.value_base64)] {
+            if let Some(text) = text.take_if(|text| is_shorter_in_base64(text)) {
+                *base64 = Some(BASE64_STANDARD.encode(text));
+            }
+        }
+    }
+
     fn take_key(&mut self) -> Result<Key, Error> {
         let bytes = bytes_of(self.key.take(), self.key_base64.take())?;
         Ok(Key::new(bytes.ok_or_else(|| invalid("an element has no key"))?)?)
@@ -95,7 +105,10 @@ impl Item {
 }
 
 /// Returns the body of the request.
-pub fn encode_request(transaction: &Transaction) -> Vec<u8> {
+///
+/// # Errors
+/// E131 if a node would refuse it for its length.
+pub fn encode_request(transaction: &Transaction) -> Result<Vec<u8>, LimitError> {
     let mut body = RequestBody::default();
     for (key, condition) in &transaction.conditions {
         body.conditions.push(match condition {
@@ -115,8 +128,19 @@ pub fn encode_request(transaction: &Transaction) -> Vec<u8> {
         let list = if value.is_some() { &mut body.put } else { &mut body.del };
         list.push(Item { ttl_us, expires_us, ..Item::new(key, value.as_ref()) });
     }
+    for list in [&mut body.conditions, &mut body.get, &mut body.put, &mut body.del] {
+        list.iter_mut().for_each(Item::shorten);
+    }
+
     // Serializing strings and numbers to memory cannot fail.
-    serde_json::to_vec(&body).unwrap_or_default()
+    let json = serde_json::to_vec(&body).unwrap_or_default();
+    // A node would close the connection in the middle of the body, and the client could not rule out a commit.
+    if json.len() > MAX_TRANSACTION_BODY { Err(body_too_large(json.len())) } else { Ok(json) }
+}
+
+/// Returns E131 for a request whose body has `size` bytes.
+pub fn body_too_large(size: usize) -> LimitError {
+    LimitError::Transaction { size, max: MAX_TRANSACTION_BODY, unit: "bytes of JSON" }
 }
 
 /// Parses the body of a request.
@@ -181,6 +205,16 @@ fn text_or_base64(bytes: &[u8]) -> (Option<String>, Option<String>) {
     }
 }
 
+/// Returns true if the escapes of `text` in JSON cost more than Base64 and the longer name of its field.
+fn is_shorter_in_base64(text: &str) -> bool {
+    let escaped_len = |byte: u8| match byte {
+        b'"' | b'\\' | b'\x08' | b'\x0c' | b'\n' | b'\r' | b'\t' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    text.len().div_ceil(3) * 4 + "_base64".len() < text.bytes().map(escaped_len).sum()
+}
+
 fn bytes_of(text: Option<String>, base64: Option<String>) -> Result<Option<Value>, Error> {
     match (text, base64) {
         (text, None) => Ok(text.map(|text| text.as_bytes().into())),
@@ -195,6 +229,8 @@ fn invalid(problem: &str) -> Error {
     Error::Relayed(Diagnostic::new(ErrorCode::Usage, format!("the transaction is invalid: {problem}")).hint(hint))
 }
 
+/// The longest body of a request, in bytes. Parsing it may take a few times as much memory.
+pub const MAX_TRANSACTION_BODY: usize = 8 << 20;
 /// The parser's message may quote a whole field of the request.
 const MAX_PROBLEM_CHARS: usize = 200;
 

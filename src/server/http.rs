@@ -261,9 +261,6 @@ pub const MAX_HEADERS: usize = 64;
 /// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.
 pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
 
-/// The longest body of a transaction, in bytes. Parsing it may take a few times as much memory.
-pub const MAX_TRANSACTION_BODY: usize = 8 << 20;
-
 /// The default of [`HttpLimits::memory`], in bytes.
 const DEFAULT_MEMORY: usize = 256 << 20;
 

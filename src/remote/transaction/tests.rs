@@ -15,11 +15,22 @@ fn request_and_response_survive_encoding() {
         reads: vec![key(b"\xfe"), key(b"a")],
         writes: [(key(b"a"), KeyWrite::put(binary.clone(), Some(Time(5)))), (key(b"\xfe"), KeyWrite::DELETE)].into(),
     };
-    assert_eq!(decode_request(&encode_request(&transaction)).unwrap(), transaction);
+    assert_eq!(decode_request(&encode_request(&transaction).unwrap()).unwrap(), transaction);
 
     let values = vec![Some((binary, version)), None];
     let response = encode_response(&transaction.reads, &values).to_string();
     assert_eq!(decode_response(response.as_bytes()), Some(values));
+}
+
+#[test]
+fn request_takes_the_shorter_encoding() {
+    for (byte, most) in [(b'a', 3_000), (b'"', 4_000), (b'\n', 4_000), (0, 4_000), (0xff, 4_000)] {
+        let write = KeyWrite::put(vec![byte; 2_250].into(), None);
+        let transaction = Transaction { writes: [(key(&[byte; 750]), write)].into(), ..Transaction::default() };
+        let body = encode_request(&transaction).unwrap();
+        assert!(body.len() < most + 100, "{} bytes for {byte:#x}", body.len());
+        assert_eq!(decode_request(&body).unwrap(), transaction);
+    }
 }
 
 #[test]

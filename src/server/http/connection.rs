@@ -22,9 +22,9 @@ use super::counters::HostileKind;
 use super::error::HttpError;
 use super::stream::{self, Phase, SharedPhase, TimedStream};
 use super::{
-    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, MAX_TRANSACTION_BODY, head, identity,
-    request, routes,
+    HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity, request, routes,
 };
+use crate::remote::transaction::MAX_TRANSACTION_BODY;
 
 /// Serves a client. Once `stopping` is true, no further request is begun.
 ///

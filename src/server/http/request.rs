@@ -14,6 +14,7 @@ use super::error::HttpError;
 use crate::api::{Error, RequestOptions};
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
+use crate::remote::transaction::{MAX_TRANSACTION_BODY, body_too_large};
 use crate::types::{Condition, Key, LimitError, Time, Version};
 
 /// Rejects a request that a page of another origin makes.
@@ -169,7 +170,19 @@ pub async fn value(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, 
     .await
 }
 
-/// Reads a body of at most `max` bytes that is not a value.
+/// Reads the JSON of a transaction.
+pub async fn transaction(body: Body, within: Duration) -> Result<Vec<u8>, HttpError> {
+    limited_body(body, MAX_TRANSACTION_BODY, within, |announced| {
+        let mut error = body_too_large(announced.unwrap_or_default()).diagnostic();
+        if announced.is_none() {
+            error.message = format!("the transaction is too large (more than {MAX_TRANSACTION_BODY} bytes of JSON)");
+        }
+        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
+    })
+    .await
+}
+
+/// Reads a body of at most `max` bytes that is neither a value nor a transaction.
 pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
         let what = format!("the request body exceeds {max} bytes");

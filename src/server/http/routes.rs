@@ -14,7 +14,7 @@ use serde_json::json;
 use super::counters::HttpCounters;
 use super::error::{HttpError, error_fields};
 use super::request::{self, Parameters};
-use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, MAX_TRANSACTION_BODY, ui};
+use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
 use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
@@ -116,7 +116,7 @@ async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body
 
 async fn transaction<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
-    let transaction = decode_request(&request::body(body, MAX_TRANSACTION_BODY, app.limits.body).await?)?;
+    let transaction = decode_request(&request::transaction(body, app.limits.body).await?)?;
     transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
 
     let reads = transaction.reads.clone();

@@ -587,3 +587,17 @@ proptest! {
         prop_assert_eq!(client.ask("GET", &format!("/kv/{target}"), "", "").status, 404);
     }
 }
+
+#[test]
+fn oversized_transaction_gets_e131() {
+    let server = Server::start(HttpLimits::default());
+    let length = crate::remote::transaction::MAX_TRANSACTION_BODY + 1;
+    let chunked = format!("Transfer-Encoding: chunked\r\n\r\n{length:x}\r\n{}", " ".repeat(length));
+    for rest in [format!("Content-Length: {length}\r\n\r\n"), chunked] {
+        let mut client = server.connect();
+        client.send(format!("POST /txn HTTP/1.1\r\nHost: localhost\r\n{rest}"));
+        let reply = client.reply(false).unwrap();
+        assert_eq!((reply.status, reply.code().as_deref()), (413, Some("KV-E131")));
+    }
+    assert_eq!(server.fake.last_call(), "");
+}
