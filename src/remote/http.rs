@@ -1,8 +1,9 @@
 //! HTTP requests to nodes, from a client or from another node. All go through [`NodeRequest::send`], and so through ureq.
 //!
 //! [`HttpClient`] gives each request its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
-//! A thread whose response is no longer awaited ends with its connection, at the latest after [`MAX_DURATION`].
+//! It then closes the connection. That ends the thread, and tells a node that is late not to begin the request.
 
+use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -130,14 +131,15 @@ impl NoResponse {
 /// Sends requests, and waits for them until a timeout or Ctrl-C.
 #[derive(Debug)]
 pub struct HttpClient {
-    agent: Agent,
+    /// The agent that keeps connections between requests. It is replaced when they are closed.
+    agent: RefCell<Agent>,
     clock: MonotonicClock,
     pub interrupt: Arc<AtomicBool>,
 }
 
 impl HttpClient {
     pub fn new() -> HttpClient {
-        HttpClient { agent: new_agent(), clock: MonotonicClock::start(), interrupt: Arc::default() }
+        HttpClient { agent: RefCell::new(new_agent()), clock: MonotonicClock::start(), interrupt: Arc::default() }
     }
 
     pub fn is_interrupted(&self) -> bool {
@@ -157,16 +159,17 @@ impl HttpClient {
     pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
         let started = self.now();
         let (sender, receiver) = channel();
+        let agents = Agents { kept: self.agent.borrow().clone(), new: new_agent() };
         // The deadline of each request, and its result once that has arrived.
         let mut waiting = Vec::new();
         for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
             waiting.push((started.plus(timeout), None));
             let sender = sender.clone();
-            let agent = self.agent.clone();
+            let agents = agents.clone();
             let node = node.clone();
             if !self.is_interrupted() {
                 thread::spawn(move || {
-                    let result = send_with_retry(&agent, &node, &request);
+                    let result = send_with_retry(&agents, &node, &request);
                     // The receiver is gone after a timeout or Ctrl-C.
                     let _ = sender.send((index, result));
                 });
@@ -186,21 +189,37 @@ impl HttpClient {
             }
         }
 
+        // The caller must not go on while a connection is open: its request could still begin after the next ones.
+        if waiting.iter().any(|(_, result)| result.is_none()) {
+            agents.kept.shutdown();
+            agents.new.shutdown();
+            self.agent.replace(new_agent());
+        }
+
         let late =
             || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
         waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
     }
 }
 
-fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
+/// The agents of one call of [`HttpClient::send_all`].
+#[derive(Clone)]
+struct Agents {
+    /// It may have connections from earlier requests.
+    kept: Agent,
+    /// It has none.
+    new: Agent,
+}
+
+fn send_with_retry(agents: &Agents, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
     use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
     let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
     // A kept connection may have been closed, and its error would not tell whether the request has arrived.
-    let first = if request.is_repeatable { send(agent) } else { send(&new_agent()) };
+    let first = send(if request.is_repeatable { &agents.kept } else { &agents.new });
     let response = match first {
         // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
         Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused && request.is_repeatable => {
-            let retried = send(&new_agent());
+            let retried = send(&agents.new);
             // The node may have carried out the first request, and died before it answered.
             if request.method != "GET" && !retried.as_ref().is_ok_and(|response| response.is_from(node.identity)) {
                 return Err(NoResponse::Unsure(error.to_string()));

@@ -28,6 +28,8 @@
 //! The requests of a connection are served one at a time. hyper parses them, and limits a head to [`MAX_HEAD_BYTES`]. The
 //! socket that it is given enforces the times in [`HttpLimits`]. A connection that breaks a rule is closed after the response.
 //!
+//! A write or an operator's command is not begun once its client has closed the connection, or only its sending side.
+//!
 //! Large bodies of requests and responses share [`HttpLimits::memory`]. One that does not fit gets 503, and changes nothing.
 //!
 //! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
@@ -117,8 +119,8 @@ impl Default for HttpLimits {
 impl HttpLimits {
     /// Lowers the numbers of connections, all by the same factor, so that the system has file descriptors for them.
     pub(super) fn within_system(self) -> HttpLimits {
-        // A request that goes on to the leader takes two.
-        let wanted = 2 * (self.connections + self.peer_connections) + self.turned_away;
+        // Each connection has two handles, and a request that goes on to the leader takes a third.
+        let wanted = 3 * (self.connections + self.peer_connections) + self.turned_away;
         let available = descriptors_for_connections(wanted);
         let share = |count: usize| (count * available / wanted).max(1);
         HttpLimits {

@@ -1,6 +1,7 @@
 //! Serves one connection. hyper parses its requests, one at a time; each is checked here, and then goes to the router.
 
 use std::convert::Infallible;
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -25,19 +26,22 @@ use super::{
     HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_HEAD_BYTES, MAX_PEER_BODY, head, identity, request, routes,
 };
 use crate::remote::transaction::MAX_TRANSACTION_BODY;
+use crate::server::service::ClientConnection;
 
 /// Serves a client. Once `stopping` is true, no further request is begun.
 ///
 /// With `is_peer`, the client must be another node, and its first request sets the flag.
 pub async fn serve(
     server: HttpServer,
-    mut socket: TcpStream,
+    socket: TcpStream,
     is_peer: Option<Arc<AtomicBool>>,
     mut stopping: watch::Receiver<bool>,
 ) {
+    // This fails only for lack of file descriptors. The client then sees a closed connection, as after a failed `accept`.
+    let Ok((mut socket, connection)) = with_second_handle(socket) else { return };
     // If this fails, small responses are only delayed.
     _ = socket.set_nodelay(true);
-    let client = Client { server: &server, is_peer, phase: SharedPhase::new() };
+    let client = Client { server: &server, is_peer, connection, phase: SharedPhase::new() };
     let mut stream = TimedStream::new(&mut socket, &server.limits, &client.phase);
 
     let result = {
@@ -82,6 +86,14 @@ pub async fn serve(
     stream::reject(socket, &rejection, server.limits.answer).await;
 }
 
+/// Returns the socket, and a handle of it for the node's thread.
+fn with_second_handle(socket: TcpStream) -> io::Result<(TcpStream, ClientConnection)> {
+    let socket = socket.into_std()?;
+    let second = socket.try_clone()?;
+    second.set_nonblocking(true)?;
+    Ok((TcpStream::from_std(socket)?, ClientConnection::new(second)))
+}
+
 /// Tells a client that there are too many connections.
 pub async fn turn_away(socket: TcpStream, limits: HttpLimits) {
     stream::reject(socket, &too_many_connections(&limits), limits.answer).await;
@@ -94,7 +106,7 @@ fn too_many_connections(limits: &HttpLimits) -> HttpError {
 
 fn hyper_settings() -> http1::Builder {
     let mut settings = http1::Builder::new();
-    // A client that has shut down its sending side still gets its response.
+    // A client that has shut down its sending side still gets a response: that of its read, or the refusal of its write.
     settings.half_close(true);
     // The stream has the deadlines.
     settings.header_read_timeout(None);
@@ -119,11 +131,12 @@ fn count_invalid_head(server: &HttpServer, error: &hyper::Error) {
 struct Client<'a> {
     server: &'a HttpServer,
     is_peer: Option<Arc<AtomicBool>>,
+    connection: ClientConnection,
     phase: SharedPhase,
 }
 
 impl Client<'_> {
-    async fn respond(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response, Infallible> {
         let version = request.version();
         let (mut response, keeps_alive) = if let Err(error) = head::check(&request) {
             self.server.counters.count_response(None, error.status.as_u16(), error.kind);
@@ -134,6 +147,7 @@ impl Client<'_> {
         } else {
             let body_length = request.body().size_hint().exact();
             let wants_body = matches!(*request.method(), Method::PUT | Method::POST);
+            request.extensions_mut().insert(self.connection.clone());
             let response = route(self.server, request).await?;
             // A body that no handler has read, or a chunked one, may be meant to hide another request.
             let is_read = wants_body && response.status().is_success() && body_length.is_some();

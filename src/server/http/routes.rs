@@ -21,7 +21,7 @@ use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
 use crate::remote::transaction::{decode_request, encode_response};
-use crate::server::service::{AdminChange, KeyListing, Service, StatusView};
+use crate::server::service::{AdminChange, ClientConnection, KeyListing, Service, StatusView};
 use crate::types::{Value, Version};
 
 /// The state that all handlers share.
@@ -33,6 +33,9 @@ struct AppState<S> {
 
 /// The router clones its state several times for each request, hence the `Arc`.
 type App<S> = State<Arc<AppState<S>>>;
+
+/// The connection that a request has come on.
+type Client = Extension<ClientConnection>;
 
 /// Marks the response to a path that has no route.
 #[derive(Clone)]
@@ -71,11 +74,11 @@ fn routes<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/peer/join", post(admit))
 }
 
-async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
+async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
     let key = request::key(&uri)?;
     let request = KeyRequest { key: key.clone(), action: KeyAction::Get, options: query.options };
-    let read = app.service.request(request, query.timeout).await?.into_read();
+    let read = app.service.request(request, query.timeout, client.0).await?.into_read();
 
     let quorum = quorum_headers(&read.replicas, &read.acks, read.needed);
     let Some((value, version)) = read.value.zip(read.version) else {
@@ -92,7 +95,13 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }
 
-async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
+async fn write<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "ttl", "timeout", "increment"])?;
     let key = request::key(&uri)?;
     let value = Value::from(request::value(body, app.limits.max_value, app.limits.body).await?);
@@ -106,7 +115,7 @@ async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body
         (Some(_), _) => return Err(HttpError::bad_request("an increment has no body, condition or ttl", "omit them")),
     };
     let request = KeyRequest { key, action, options: query.options };
-    let written = app.service.request(request, query.timeout).await?.into_written();
+    let written = app.service.request(request, query.timeout, client.0).await?.into_written();
     let fields = match (query.increment, &written.value) {
         (Some(_), Some(sum)) => json::bytes("value", sum),
         _ => json!({}),
@@ -114,27 +123,32 @@ async fn write<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Body
     Ok(acknowledged(fields, &written))
 }
 
-async fn transaction<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn transaction<S: Service>(app: App<S>, client: Client, uri: Uri, body: Body) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
     let transaction = decode_request(&request::transaction(body, app.limits.body).await?)?;
     transaction.check_limits(app.limits.max_value).map_err(Error::Limit)?;
 
     let reads = transaction.reads.clone();
     let values = match KeyRequest::transaction(transaction, &query.options) {
-        Some(request) => app.service.request(request, query.timeout).await?.into_committed().values,
+        Some(request) => app.service.request(request, query.timeout, client.0).await?.into_committed().values,
         None => Vec::new(),
     };
     Ok(json(encode_response(&reads, &values)))
 }
 
-async fn delete_key<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
+async fn delete_key<S: Service>(
+    app: App<S>,
+    client: Client,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["consistency", "timeout"])?;
     let action = match request::condition(&headers)? {
         Some(condition) => KeyAction::Change(KeyChange::Write { value: None, condition }),
         None => KeyAction::Delete,
     };
     let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
-    let deleted = app.service.request(request, query.timeout).await?.into_written();
+    let deleted = app.service.request(request, query.timeout, client.0).await?.into_written();
     Ok(acknowledged(json!({ "existed": deleted.existed }), &deleted))
 }
 
@@ -149,19 +163,19 @@ async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
     Ok(ui::event_stream(format!("retry: 1000\n{}", state.update(&LiveState::default())).into()))
 }
 
-async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+async fn remove<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
     let names = part.strip_suffix("/remove").unwrap_or(part);
     // The names are split before they are decoded, so that an encoded comma separates nothing.
     let labels = names.split(',').map(request::label).collect::<Result<_, _>>()?;
-    Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }).await?))
+    Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }, client.0).await?))
 }
 
 /// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
-async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+async fn repair<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    let report = app.service.change(AdminChange::Repair).await?;
+    let report = app.service.change(AdminChange::Repair, client.0).await?;
     let left_out: Vec<&str> =
         report["left_out"].as_array().into_iter().flatten().filter_map(|node| node.as_str()).collect();
     if left_out.is_empty() {
@@ -175,9 +189,9 @@ async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
     Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
 }
 
-async fn clear<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+async fn clear<S: Service>(app: App<S>, client: Client, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(app.service.change(AdminChange::Clear).await?))
+    Ok(json(app.service.change(AdminChange::Clear, client.0).await?))
 }
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
@@ -234,10 +248,10 @@ async fn frames<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap, body: Bod
     Err(HttpError::bad_request("this node cannot decode these frames", "run the same version of kvsim on all nodes"))
 }
 
-async fn admit<S: Service>(app: App<S>, uri: Uri, body: Body) -> Result<Response, HttpError> {
+async fn admit<S: Service>(app: App<S>, client: Client, uri: Uri, body: Body) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     let joiner = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
-    let response = app.service.admit(joiner).await?;
+    let response = app.service.admit(joiner, client.0).await?;
     Ok(([(CONTENT_TYPE, "application/octet-stream")], response).into_response())
 }
 

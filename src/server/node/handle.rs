@@ -14,7 +14,7 @@ use crate::api::{Diagnostic, Error, ErrorCode, KeyRequest, OpReport};
 use crate::protocol::wire::Frames;
 use crate::remote::Identity;
 use crate::server::limits::ByteBudget;
-use crate::server::service::{AdminChange, KeyListing, Service, StatusView};
+use crate::server::service::{AdminChange, ClientConnection, KeyListing, Service, StatusView};
 use crate::types::{Key, Time};
 
 /// The sending end of the event loop's queue.
@@ -59,10 +59,10 @@ impl NodeHandle {
     }
 
     /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
-    async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
+    async fn call(&self, rpc: Rpc, client: ClientConnection) -> Result<Json, Error> {
         let failed = |why: &str| no_leader(why, TRY_AGAIN);
         let request = rpc.request.clone();
-        let answer = self.queue(|node, reply| node.on_rpc(request, reply))?;
+        let answer = self.queue(|node, reply| node.on_rpc(request, client, reply))?;
         let leader = match answer.await.map_err(|_| unanswered("the node has stopped"))?? {
             RpcReply::Done(json) => return Ok(sorted(json)),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
@@ -98,12 +98,17 @@ fn unanswered(why: &str) -> Error {
 }
 
 impl Service for NodeHandle {
-    async fn request(&self, request: KeyRequest, timeout: Option<Time>) -> Result<OpReport, Error> {
+    async fn request(
+        &self,
+        request: KeyRequest,
+        timeout: Option<Time>,
+        client: ClientConnection,
+    ) -> Result<OpReport, Error> {
         let is_read = !request.action.is_write();
         let permit = self.budget.reserve(request.size()).ok_or(OVERLOADED)?;
 
         let (reply, outcome) = oneshot::channel();
-        let queued = QueuedRequest { request, timeout, reply };
+        let queued = QueuedRequest { request, timeout, client, reply };
         self.inputs.try_send(NodeInput::Request(queued, permit)).map_err(|_| OVERLOADED)?;
 
         match outcome.await {
@@ -137,8 +142,8 @@ impl Service for NodeHandle {
         self.inspect(move |node| node.keys(after.as_ref(), limit)).await
     }
 
-    async fn change(&self, change: AdminChange) -> Result<Json, Error> {
-        self.call(Rpc::new(RpcRequest::Change(change))).await
+    async fn change(&self, change: AdminChange, client: ClientConnection) -> Result<Json, Error> {
+        self.call(Rpc::new(RpcRequest::Change(change)), client).await
     }
 
     fn identity(&self) -> Identity {
@@ -154,10 +159,10 @@ impl Service for NodeHandle {
         true
     }
 
-    async fn admit(&self, body: Vec<u8>) -> Result<Vec<u8>, Error> {
+    async fn admit(&self, body: Vec<u8>, client: ClientConnection) -> Result<Vec<u8>, Error> {
         let rpc =
             serde_json::from_slice(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
-        Ok(self.call(rpc).await?.to_string().into_bytes())
+        Ok(self.call(rpc, client).await?.to_string().into_bytes())
     }
 }
 

@@ -13,7 +13,7 @@ use super::super::counters::HostileKind;
 use super::super::*;
 use crate::api::recording::Recording;
 use crate::api::{Error, KeyAction, KeyRequest, OpReport, ReadReport, WriteReport};
-use crate::server::service::{AdminChange, KeyListing, StatusView};
+use crate::server::service::{AdminChange, ClientConnection, KeyListing, StatusView};
 use crate::types::{Entry, Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
@@ -62,6 +62,7 @@ impl Service for Fake {
         &self,
         KeyRequest { key, action, options }: KeyRequest,
         timeout: Option<Time>,
+        _: ClientConnection,
     ) -> Result<OpReport, Error> {
         let asked = format!("{:?}{}", options.level, timeout.map_or(String::new(), |timeout| format!(" {timeout:?}")));
         let replicas = vec!["a".to_owned(), "b".to_owned()];
@@ -145,7 +146,7 @@ impl Service for Fake {
         Ok((page, rest.next().is_some()))
     }
 
-    async fn change(&self, change: AdminChange) -> Result<serde_json::Value, Error> {
+    async fn change(&self, change: AdminChange, _: ClientConnection) -> Result<serde_json::Value, Error> {
         self.note(format!("{change:?}"));
         let AdminChange::Remove { labels, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
         let label = labels[0].clone();
@@ -165,7 +166,7 @@ impl Service for Fake {
         frames != b"another version"
     }
 
-    async fn admit(&self, joiner: Vec<u8>) -> Result<Vec<u8>, Error> {
+    async fn admit(&self, joiner: Vec<u8>, _: ClientConnection) -> Result<Vec<u8>, Error> {
         if joiner.is_empty() { Err(Error::NoNodes) } else { Ok([b"welcome ", joiner.as_slice()].concat()) }
     }
 }

@@ -16,7 +16,7 @@ use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferS
 use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
 use crate::server::node::rpc::{JoinResponse, RpcRequest};
-use crate::server::service::AdminChange;
+use crate::server::service::{AdminChange, ClientConnection};
 use crate::types::{NodeId, Time, Version, check_label};
 
 pub enum RpcReply {
@@ -32,8 +32,17 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 pub struct PendingChanges {
     /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
     running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
-    /// The RPCs that wait for an election, or for the leader to finish a task of its own, each with its deadline.
-    pub queued: Vec<(RpcRequest, RpcResponder, Time)>,
+    /// The RPCs that wait for an election, or for the leader to finish a task of its own.
+    pub queued: Vec<QueuedRpc>,
+}
+
+/// An RPC that has not begun.
+pub struct QueuedRpc {
+    request: RpcRequest,
+    client: ClientConnection,
+    reply: RpcResponder,
+    /// The monotonic time until which it may wait.
+    deadline: Time,
 }
 
 enum ChangePurpose {
@@ -44,9 +53,9 @@ enum ChangePurpose {
 }
 
 impl NodeLoop {
-    pub fn on_rpc(&mut self, request: RpcRequest, reply: RpcResponder) {
+    pub fn on_rpc(&mut self, request: RpcRequest, client: ClientConnection, reply: RpcResponder) {
         let deadline = self.now().monotonic.plus(QUEUE_TIMEOUT);
-        self.try_rpc((request, reply, deadline));
+        self.try_rpc(QueuedRpc { request, client, reply, deadline });
     }
 
     pub fn retry_rpcs(&mut self) {
@@ -57,7 +66,11 @@ impl NodeLoop {
     }
 
     /// Answers an RPC, queues it, or begins its ring change.
-    fn try_rpc(&mut self, (request, reply, deadline): (RpcRequest, RpcResponder, Time)) {
+    fn try_rpc(&mut self, QueuedRpc { request, client, reply, deadline }: QueuedRpc) {
+        if let Err(error) = client.check_open() {
+            return drop(reply.send(Err(error)));
+        }
+
         let agent = self.node.agent();
         let changes = &self.changes;
         // Gossip may still name a leader that has lost its vote since.
@@ -82,14 +95,14 @@ impl NodeLoop {
             RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && leader.is_none() => {
                 match self.appoint_voters(labels) {
                     // The removal itself waits until the new voters have elected a leader.
-                    Ok(()) => self.changes.queued.push((request, reply, deadline)),
+                    Ok(()) => self.changes.queued.push(QueuedRpc { request, client, reply, deadline }),
                     Err(error) => _ = reply.send(Err(error)),
                 }
                 return;
             }
             // An election is under way, or this node has just started and has not heard from the leader yet.
             _ if may_wait && leader.is_none() && self.node.missing_voters().is_empty() => {
-                self.changes.queued.push((request, reply, deadline));
+                self.changes.queued.push(QueuedRpc { request, client, reply, deadline });
                 return;
             }
             _ if !agent.election().is_leader() => {
@@ -105,7 +118,9 @@ impl NodeLoop {
             Ok((change, purpose)) => {
                 self.changes.running.insert(change, (purpose, reply));
             }
-            Err(Error::ChangeInProgress { .. }) if may_wait => self.changes.queued.push((request, reply, deadline)),
+            Err(Error::ChangeInProgress { .. }) if may_wait => {
+                self.changes.queued.push(QueuedRpc { request, client, reply, deadline })
+            }
             Err(error) => _ = reply.send(Err(error)),
         }
     }

@@ -12,6 +12,7 @@ use crate::node::{ClientAnswer, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
 use crate::protocol::transaction::Conclusion;
+use crate::server::service::ClientConnection;
 use crate::types::{Entry, NodeId, Time};
 
 /// A client's request, on its way to the event loop.
@@ -19,6 +20,7 @@ pub struct QueuedRequest {
     pub request: KeyRequest,
     /// The timeout, if the client has given one.
     pub timeout: Option<Time>,
+    pub client: ClientConnection,
     pub reply: ReplySender,
 }
 
@@ -35,7 +37,16 @@ pub struct PendingOperations {
 }
 
 impl NodeLoop {
-    pub fn on_request(&mut self, QueuedRequest { request, timeout, reply }: QueuedRequest) {
+    pub fn on_request(&mut self, QueuedRequest { request, timeout, client, reply }: QueuedRequest) {
+        // The time is taken before the look at the connection. So the version of a put is older than the client's next
+        // request, and the deadline is at most one timeout after the client gave up, wherever the process is paused.
+        let now = self.now();
+        if request.action.is_write()
+            && let Err(error) = client.check_open()
+        {
+            return drop(reply.send(Err(error)));
+        }
+
         let refusal = match self.operations.waiting.len() {
             _ if self.is_stopping => Some(Error::NotServing { why: "it is shutting down" }),
             _ if !self.is_member => Some(self.node.outage().unwrap_or(NodeOutage::Joining).into()),
@@ -48,7 +59,6 @@ impl NodeLoop {
         let KeyRequest { key, action, options } = request;
         let ClusterSettings { levels, timeout: default_timeout, .. } = self.dir.settings.config;
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
-        let now = self.now();
         let op = action.into_op(options.ttl.map(|ttl| now.wall.plus(ttl)));
         let deadline = now.monotonic.plus(op.timeout(timeout.unwrap_or(default_timeout)));
 
