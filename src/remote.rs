@@ -10,8 +10,8 @@
 //! each key, and only a key's owner is asked.
 //!
 //! # Caveats
-//! - A write that a node may have received before it fell silent is repeated at the next node, with a newer version.
-//!   That hides another client's write in between. A change and a transaction that writes are never repeated.
+//! - A put that a node may have received before it fell silent is repeated at the next node, with a newer version.
+//!   That hides another client's write in between. No other write is ever repeated.
 //! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
 //!   key, and others may write meanwhile.
 //! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.

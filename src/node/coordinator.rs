@@ -444,7 +444,13 @@ impl Node {
         if task.written.is_some() && !task.is_update {
             operation.set_horizon(if self.shares_clock { now.wall } else { self.clock.horizon(now.wall) });
         }
-        operation.on_reply(from, answer);
+        // After a pause, replies come before the timer. A delete would go on to write its tombstone with a new version,
+        // and so delete what was written after its client had given up.
+        if matches!(task.request.op, ClientOp::Delete) && !task.is_answered && now.monotonic > task.request.deadline {
+            operation.on_time(now.monotonic);
+        } else {
+            operation.on_reply(from, answer);
+        }
         self.drive(now, task, operation, false);
     }
 

@@ -102,7 +102,8 @@ impl LiveClient {
     }
 
     fn post(&self, node: &NodeAddr, path: &str) -> Result<Json, Error> {
-        match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
+        let request = NodeRequest { is_repeatable: false, ..NodeRequest::new("POST", path) };
+        match self.http.send(node, request, CHANGE_TIMEOUT) {
             // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
             Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
             Ok(response) => response.into_json(),

@@ -124,7 +124,9 @@ impl LiveClient {
         };
         let started = self.http.now();
         let level = options.level.unwrap_or(self.config.levels.write);
-        let request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
+        let mut request = NodeRequest::for_key(method, key, body, level, self.config.timeout, options.ttl);
+        // A delete takes its version only after a read. The first of two could delete a later write of this client.
+        request.is_repeatable = value.is_some();
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         Ok(self.write_report(key, &node, &response.into_success()?, started))
     }
@@ -196,7 +198,7 @@ impl LiveClient {
         Time(timeout): Time,
     ) -> Result<(NodeAddr, NodeResponse), Error> {
         // Of the requests that are posted, only a transaction that writes nothing is repeatable.
-        let is_write = !request.is_repeatable || ["PUT", "DELETE"].contains(&request.method);
+        let is_write = !request.is_repeatable || request.method == "PUT";
         let started = self.http.now();
         // This is twice the wait for one node, so that a second node can be asked after a silent one.
         let deadline = started.plus(Time(timeout.saturating_mul(5) / 2));

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::*;
 use crate::api::{Backend, Inspection, RequestOptions};
-use crate::types::{Key, KeyWrite, Level, Transaction};
+use crate::types::{Condition, Key, KeyChange, KeyWrite, Level, Transaction};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
@@ -390,4 +390,31 @@ fn oversized_commit_is_not_sent() {
     let error = client.commit(&key, &transaction, &RequestOptions::default()).unwrap_err();
     assert!(error.code() == "KV-E131" && !error.is_indeterminate(), "{error}");
     assert!(a.asked("POST").is_empty() && b.asked("POST").is_empty());
+}
+
+#[test]
+fn only_a_put_is_sent_twice() {
+    type Request = fn(&mut LiveClient, &Key, &RequestOptions) -> Option<Error>;
+    let requests: [(&str, Request); 5] = [
+        ("DELETE", |client, key, options| client.write(key, None, options).err()),
+        ("POST", |client, key, options| client.change(key, &KeyChange::Increment(1), options).err()),
+        ("PUT", |client, key, options| {
+            let change = KeyChange::Write { value: Some(b"v"[..].into()), condition: Condition::Absent };
+            client.change(key, &change, options).err()
+        }),
+        ("POST", |client, key, options| {
+            let writes = [(key.clone(), KeyWrite::DELETE)].into();
+            client.commit(key, &Transaction { writes, ..Transaction::default() }, options).err()
+        }),
+        ("PUT", |client, key, options| client.write(key, Some(b"v"), options).err()),
+    ];
+    let outcomes = requests.map(|(method, send)| {
+        let (mut client, a, b) = pair(|_| None);
+        let key = Key::new(key_of(&client, "b")).unwrap();
+        let is_indeterminate =
+            send(&mut client, &key, &RequestOptions::default()).map(|error| error.is_indeterminate());
+        (is_indeterminate, a.asked(method).len() + b.asked(method).len())
+    });
+    assert_eq!(outcomes[..4], [(Some(true), 1); 4]);
+    assert_eq!(outcomes[4], (None, 3));
 }
