@@ -6,6 +6,7 @@
 //! Tests: `src/api/error/tests.rs` pins the messages; the golden scripts in `tests/cli/scripts` and the tests in
 //! `tests/cluster` cause the errors.
 
+mod change;
 pub(crate) mod outcome;
 
 use std::borrow::{Borrow, Cow};
@@ -227,7 +228,7 @@ impl Error {
         }
     }
 
-    /// Returns true if the request may have had an effect, or may still have one. Read the key to find out.
+    /// Returns true if the request may have had an effect, or may still have one. The hint says how to repeat it.
     pub fn is_indeterminate(&self) -> bool {
         match self {
             Error::WriteTimeout { .. } | Error::WriteUnanswered { .. } | Error::CommitUnknown { .. } => true,
@@ -308,7 +309,7 @@ impl Error {
             }
             Self::Contended { may_have_written: true } => {
                 error(format!("the write has competed with newer versions of the key{MAY_TAKE_EFFECT}"))
-                    .hint("read the key before you repeat the write; if no other client writes it, check the clocks")
+                    .hint("write it again; if no other client writes the key, check the clocks")
             }
             Self::Contended { may_have_written: false } => {
                 error("busy: the request waited for other updates of the key until its deadline".to_owned())
@@ -327,7 +328,9 @@ impl Error {
             }
             Self::CommitUnknown { missing } => {
                 error(format!("the transaction may or may not have committed{}", reasons(missing)))
-                    .hint("read its keys before you repeat it: all of its writes take effect, or none")
+                    .hint(
+                    "it can still commit, with all its writes: send it again with the same conditions; if they fail, \
+                     the first attempt may be the cause")
             }
             Self::DiskFull { nodes } => {
                 let first = nodes.first().map_or("", String::as_str);
@@ -339,9 +342,9 @@ impl Error {
             Self::ReplicaDisks { is_full, is_write, failed, needed, acks, missing } => {
                 let cause = if *is_full { "the disk is full" } else { "writing to the disk failed" };
                 let effect = if *is_write { MAY_TAKE_EFFECT } else { "" };
-                let restart = format!("kill and restart {}", failed.join(", "));
+                let retry = if *is_write { "write again" } else { "read again" };
                 error(format!("{cause}: {}{effect}", too_few(acks, *needed, missing)))
-                    .hint(disk_hint(*is_full, *is_write, &restart))
+                    .hint(format!("{}, then {retry}", disk_remedy(*is_full, failed)))
             }
             Self::NoQuorum { is_write, needed, reachable, missing } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
@@ -351,7 +354,7 @@ impl Error {
             }
             Self::WriteTimeout { needed, acks, missing } => {
                 error(format!("timeout: {}{MAY_TAKE_EFFECT}", too_few(acks, *needed, missing)))
-                    .hint(format!("{}read the key, or write it again", first_remedy(missing)))
+                    .hint(format!("{READ_PROVES_NOTHING}: {}write it again", first_remedy(missing)))
             }
             Self::ReadTimeout { needed, acks, missing } => {
                 error(format!("timeout: {}", too_few(acks, *needed, missing)))
@@ -362,7 +365,7 @@ impl Error {
                 error(asked.to_string()).unchanged_if(*is_write).hint(remedy.to_owned())
             }
             Self::WriteUnanswered { asked } => {
-                error(format!("{asked}: the write may or may not take effect")).hint("read the key, or write it again")
+                error(format!("{asked}: the write may or may not take effect")).hint(format!("{READ_PROVES_NOTHING}: write it again"))
             }
             Self::NoLeader { why, remedy } => error(format!("no leader: {why}")).unchanged().hint(remedy.to_owned()),
             Self::LeaderSteppedDown => {
@@ -486,11 +489,10 @@ fn too_few(acks: &[String], needed: usize, missing: &[(String, Cow<'static, str>
     format!("got {} of the {needed} {} needed{}", acks.len(), answers(needed), reasons(missing))
 }
 
-/// Returns the remedy for disks that are full or have failed. `restart` says how to restart their nodes.
-pub(crate) fn disk_hint(is_full: bool, is_write: bool, restart: &str) -> String {
+/// Returns the remedy for the nodes whose disks are full or have `failed`.
+fn disk_remedy(is_full: bool, failed: &[String]) -> String {
     let mend = if is_full { "free some space" } else { "check the disk" };
-    let retry = if is_write { "write again" } else { "read again" };
-    format!("{mend}, {restart}, then {retry}")
+    format!("{mend}, kill and restart {}", failed.join(", "))
 }
 
 fn answers(needed: usize) -> &'static str {
@@ -561,6 +563,8 @@ pub(crate) fn reasons(missing: &[(String, Cow<'static, str>)]) -> String {
 }
 
 const MAY_TAKE_EFFECT: &str = ": the write may or may not take effect";
+/// A hint or a single replica can bring a put or a delete to light at any time.
+const READ_PROVES_NOTHING: &str = "it can take effect even after a read";
 /// The most nodes that a message names.
 const NAMED_NODES: usize = 16;
 

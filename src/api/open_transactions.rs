@@ -1,6 +1,6 @@
-//! The transactions that a person has begun at the prompt, and not ended yet.
+//! The transactions that a person has begun at the prompt, and not ended yet; and those whose commit was indeterminate.
 
-use crate::types::{ErrorCode, TransactionDraft};
+use crate::types::{ErrorCode, Transaction, TransactionDraft};
 
 /// The open transactions of a session. They are only notes of the client: no node knows of them before their commit.
 ///
@@ -11,6 +11,9 @@ pub struct OpenTransactions {
     open: Vec<OpenTransaction>,
     /// The name of the one that commands on keys belong to.
     current: Option<String>,
+    /// The commits that were indeterminate, each with its name, the oldest first. They are not open: a further step would
+    /// make the repeat another transaction.
+    indeterminate: Vec<(String, Transaction)>,
     /// The number of those that were begun without a name.
     unnamed: u64,
     changes: u64,
@@ -61,6 +64,8 @@ impl OpenTransactions {
         if self.position(&name).is_some() {
             return None;
         }
+        // From now on `commit NAME` means the new one.
+        self.take_indeterminate(&name);
         self.open.push(OpenTransaction { name: name.clone(), draft: TransactionDraft::default(), failed_step: None });
         self.changes += 1;
         Some(self.current.insert(name).clone())
@@ -109,6 +114,21 @@ impl OpenTransactions {
         Some(ended)
     }
 
+    /// Keeps a commit that was indeterminate, so that it can be sent again.
+    pub(crate) fn keep_indeterminate(&mut self, name: String, transaction: Transaction) {
+        if self.indeterminate.len() == MAX_INDETERMINATE {
+            self.indeterminate.remove(0);
+        }
+        self.indeterminate.push((name, transaction));
+    }
+
+    /// Removes the indeterminate commit of this name, and returns it.
+    pub(crate) fn take_indeterminate(&mut self, name: &str) -> Option<Transaction> {
+        let position = self.indeterminate.iter().position(|(kept, _)| kept == name)?;
+        self.changes += 1;
+        Some(self.indeterminate.remove(position).1)
+    }
+
     fn current_mut(&mut self) -> Option<&mut OpenTransaction> {
         let position = self.position(self.current()?)?;
         self.changes += 1;
@@ -124,9 +144,12 @@ impl OpenTransactions {
         loop {
             self.unnamed += 1;
             let name = format!("t{}", self.unnamed);
-            if self.position(&name).is_none() {
+            if self.position(&name).is_none() && self.indeterminate.iter().all(|(kept, _)| *kept != name) {
                 return name;
             }
         }
     }
 }
+
+/// The most indeterminate commits that are kept. A script that never repeats them must not fill the memory.
+const MAX_INDETERMINATE: usize = 16;

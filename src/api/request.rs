@@ -87,6 +87,11 @@ impl KeyAction {
         }
     }
 
+    /// Gives an error of this action the hint that is safe for it.
+    pub(crate) fn with_own_hint(&self, error: Error) -> Error {
+        if let KeyAction::Change(change) = self { error.with_hint_for(change) } else { error }
+    }
+
     /// Returns the operation of a node that carries the action out. A put `expires` at that time of the node's clock.
     pub(crate) fn into_op(self, expires: Option<Time>) -> ClientOp {
         match self {

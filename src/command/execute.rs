@@ -5,7 +5,6 @@ use super::grammar::FaultCommand;
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
-use crate::api::error::node_remedy;
 use crate::api::{
     AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
     RequestOptions, Scanned, WriteReport,
@@ -290,7 +289,7 @@ fn change_key(
     options: &RequestOptions,
 ) -> Result<Response, Error> {
     let request = KeyRequest::new(key, KeyAction::Change(change.clone()), options)?;
-    let report = backend.call(request).map_err(|error| with_own_hint(change, error))?.into_written();
+    let report = backend.call(request).map_err(|error| error.with_hint_for(change))?.into_written();
     Ok(match report.value.as_deref().map(<[u8]>::to_vec) {
         Some(value) => Response::Put(put_response(backend, report, value, options)),
         None => Response::Deleted(report),
@@ -345,8 +344,9 @@ fn explain(
         _ => ("get", None),
     };
 
-    let mut pending = backend.start(KeyRequest::new(&key, action, options)?)?;
-    let reply = backend.wait_for(&mut pending);
+    let with_hint = |error: Error| action.with_own_hint(error);
+    let mut pending = backend.start(KeyRequest::new(&key, action.clone(), options)?).map_err(with_hint)?;
+    let reply = backend.wait_for(&mut pending).map_err(with_hint);
     let explanation = backend.simulator()?.explain_request(&pending, &key, started, reply)?;
     Ok(Response::Explained { operation, key, put, explanation: Box::new(explanation), verbose })
 }
@@ -394,20 +394,6 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
         }
         error => error.into(),
     }
-}
-
-/// Replaces the hints that are right only for a plain write.
-fn with_own_hint(change: &KeyChange, error: Error) -> Error {
-    let hint = match (&error, change) {
-        (Error::NoQuorum { reachable, missing, .. }, _) if *reachable <= missing.len() => {
-            format!("{}: this needs a majority at every consistency level", node_remedy(missing))
-        }
-        (_, KeyChange::Increment(_)) if error.is_indeterminate() => {
-            "read the key: another incr could count it twice".to_owned()
-        }
-        _ => return error,
-    };
-    Error::Relayed(error.diagnostic().hint(hint))
 }
 
 fn put_response(

@@ -5,6 +5,9 @@
 //!
 //! A *step* is a command on keys, or a line that cannot be parsed. A step that fails *spoils* its transaction, as in
 //! PostgreSQL: later steps are refused, and the commit writes nothing. Otherwise the commit would apply half of the work.
+//!
+//! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
+//! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
 use super::grammar::TransactionCommand;
 use super::response::{KeyAccess, TransactionResponse};
@@ -35,14 +38,14 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             TransactionResponse::Aborted { name, writes: draft.into_transaction().writes.len(), current }
         }
         TransactionCommand::Commit { name, options } => {
-            let (name, transaction) = end_for_commit(open, name)?;
-            return commit(backend, name, transaction, &options);
+            let sent = end_for_commit(open, name)?;
+            return commit(backend, sent, &options);
         }
         TransactionCommand::Explain { name, options, verbose } => {
             // Otherwise the commit would take effect, and only its explanation would be refused.
             backend.simulator()?;
-            let (name, transaction) = end_for_commit(backend.open_transactions()?, name)?;
-            return explain(backend, name, transaction, &options, verbose);
+            let sent = end_for_commit(backend.open_transactions()?, name)?;
+            return explain(backend, sent, &options, verbose);
         }
         TransactionCommand::Fail(step) => {
             open.spoil(step);
@@ -60,11 +63,17 @@ fn end(open: &mut OpenTransactions, name: Option<String>) -> Result<OpenTransact
     ended.ok_or_else(|| UsageError::NoTransaction { name, open: open.names() })
 }
 
-/// Closes a transaction, and returns its name and its request. Fails with E141 if it is spoiled.
-fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<(String, Transaction), CommandError> {
+/// Closes a transaction, or takes up its indeterminate commit. Fails with E141 if it is spoiled.
+fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<Commit, CommandError> {
+    if let Some(name) = &name
+        && let Some(transaction) = open.take_indeterminate(name)
+    {
+        return Ok(Commit { name: name.clone(), transaction, is_repeat: true });
+    }
+
     let OpenTransaction { name, draft, failed_step } = end(open, name)?;
     match failed_step {
-        None => Ok((name, draft.into_transaction())),
+        None => Ok(Commit { name, transaction: draft.into_transaction(), is_repeat: false }),
         Some(step) => {
             let aborted = Diagnostic::new(ErrorCode::StepFailed, format!("{name} is aborted: {}", failure_of(&step)));
             Err(Error::Relayed(aborted.unchanged().hint("begin again, and repeat all its steps")).into())
@@ -86,41 +95,80 @@ fn failure_of(FailedStep { text, code }: &FailedStep) -> String {
     }
 }
 
-fn commit(
-    backend: &mut impl Backend,
+/// A transaction that has ended, and is to be sent.
+struct Commit {
     name: String,
     transaction: Transaction,
-    options: &RequestOptions,
-) -> Result<Response, CommandError> {
-    let reads = transaction.conditions.len();
-    let writes = transaction.writes.len();
-    let report = match KeyRequest::transaction(transaction, options) {
-        Some(request) => backend.call(request).map_err(|error| of_commit(&name, &error))?.into_committed(),
+    /// True if an earlier attempt was indeterminate.
+    is_repeat: bool,
+}
+
+fn commit(backend: &mut impl Backend, sent: Commit, options: &RequestOptions) -> Result<Response, CommandError> {
+    let report = match KeyRequest::transaction(sent.transaction.clone(), options) {
+        Some(request) => backend.call(request).map_err(|error| sent.on_error(backend, &error))?.into_committed(),
         None => TransactionReport::default(),
     };
+    let Commit { name, transaction, .. } = sent;
+    let reads = transaction.conditions.len();
+    let writes = transaction.writes.len();
     let current = backend.open_transactions()?.current().map(str::to_owned);
     Ok(Response::Transaction(TransactionResponse::Committed { name, reads, writes, took: report.took, current }))
 }
 
 fn explain(
     backend: &mut impl Backend,
-    name: String,
-    transaction: Transaction,
+    sent: Commit,
     options: &RequestOptions,
     verbose: bool,
 ) -> Result<Response, CommandError> {
-    let Some(request) = KeyRequest::transaction(transaction, options) else {
-        return commit(backend, name, Transaction::default(), options);
+    let Some(request) = KeyRequest::transaction(sent.transaction.clone(), options) else {
+        return commit(backend, sent, options);
     };
     let key = request.key.bytes().to_vec();
     let started = backend.time().unwrap_or_default();
-    let mut pending = backend.start(request).map_err(|error| of_commit(&name, &error))?;
-    let reply = backend.wait_for(&mut pending).map_err(|error| of_commit(&name, &error));
+    let mut pending = backend.start(request).map_err(|error| sent.on_error(backend, &error))?;
+    let reply = backend.wait_for(&mut pending).map_err(|error| sent.on_error(backend, &error));
     let explanation = Box::new(backend.simulator()?.explain_request(&pending, &key, started, reply)?);
-    Ok(Response::Explained { operation: "commit", key: name.into_bytes(), put: None, explanation, verbose })
+    Ok(Response::Explained { operation: "commit", key: sent.name.into_bytes(), put: None, explanation, verbose })
 }
 
-/// Rewords the error of a commit. The user has named no conditions: they are the results of the transaction's reads.
+impl Commit {
+    /// Rewords the error of this attempt. Keeps the transaction if a repeat can still settle it.
+    fn on_error(&self, backend: &mut impl Backend, error: &Error) -> Error {
+        let name = &self.name;
+        let cause = error.diagnostic();
+        // A repeat that fails says nothing about the attempts before it, so it must not say that nothing was changed.
+        let unknown =
+            |message: String| Diagnostic { is_indeterminate: true, ..Diagnostic::new(ErrorCode::Timeout, message) };
+        let effect = if self.transaction.applies_at_most_once() {
+            "which cannot apply it twice"
+        } else {
+            "which may write the same values a second time"
+        };
+        let repeat = format!("repeat it with commit {}, {effect}", escape::word(name.as_bytes()));
+
+        let diagnostic = if error.is_indeterminate() {
+            cause.context(name).hint(format!("it can still commit, so do not begin again: {repeat}"))
+        } else if !self.is_repeat {
+            return of_commit(name, error);
+        } else if error.code() == ErrorCode::ConditionFailed {
+            let message = format!("{name} may have committed already, and is not repeated: {}", cause.message);
+            let hint = "its earlier commit or another client has changed that key: read its keys in a new transaction, \
+                        and redo it only if they lack its writes";
+            return Error::Relayed(unknown(message).hint(hint));
+        } else {
+            let first = cause.hint.map_or(String::new(), |hint| format!("{hint}; then "));
+            let message = format!("{name} may have committed already, and its repeat has failed: {}", cause.message);
+            unknown(message).hint(format!("{first}{repeat}"))
+        };
+        if let Ok(open) = backend.open_transactions() {
+            open.keep_indeterminate(name.clone(), self.transaction.clone());
+        }
+        Error::Relayed(diagnostic)
+    }
+}
+
+/// Rewords the error of a commit that had no effect. The user has named no conditions: they are the results of the transaction's reads.
 fn of_commit(name: &str, error: &Error) -> Error {
     let diagnostic = match error {
         Error::ConditionFailed { key, found } => {
@@ -133,7 +181,6 @@ fn of_commit(name: &str, error: &Error) -> Error {
             let message = format!("{name} is aborted by a conflict: '{key}' {state}");
             Diagnostic::new(error.code(), message).unchanged()
         }
-        error if error.is_indeterminate() => return Error::Relayed(error.diagnostic().context(name)),
         error => error.diagnostic().context(format_args!("{name} is aborted")),
     };
     Error::Relayed(match error.code() {

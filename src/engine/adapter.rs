@@ -293,7 +293,11 @@ pub fn denied(node: &Endpoint, why: impl Display) -> Error {
 /// Returns E202: the request was sent, and its outcome is unknown.
 pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error {
     let (effect, hint) = match is_write {
-        true => (": the write may or may not take effect", "heal, restart nodes or wait failover; then read the key"),
+        true => (
+            ": the write may or may not take effect",
+            "it can take effect even after a read: heal, restart nodes or wait failover; then repeat it, unless it \
+             is an incr, which could count twice",
+        ),
         false => ("", "heal, restart nodes or wait failover; then try again"),
     };
     let diagnostic = Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);

@@ -109,7 +109,12 @@ impl LiveClient {
             Ok(response) => response.into_json(),
             Err(failure @ NoResponse::Unreached(_)) => Err(undelivered(failure.describe(node), "try again")),
             // The node may have received the command, and may still carry it out.
-            Err(failure) => Err(Error::WriteUnanswered { asked: failure.describe(node) }),
+            Err(failure) => {
+                let error = Error::WriteUnanswered { asked: failure.describe(node) }.diagnostic();
+                Err(Error::Relayed(
+                    error.hint("it may still be running: wait until nodes shows no ring change, then repeat it"),
+                ))
+            }
         }
     }
 }

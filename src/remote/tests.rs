@@ -418,3 +418,22 @@ fn only_a_put_is_sent_twice() {
     assert_eq!(outcomes[..4], [(Some(true), 1); 4]);
     assert_eq!(outcomes[4], (None, 3));
 }
+
+#[test]
+fn client_that_gives_up_closes_its_connection() {
+    for (is_repeatable, is_stopped) in [(true, false), (false, false), (true, true), (false, true)] {
+        let (listener, address) = Fake::listen();
+        let client = HttpClient::new();
+        let interrupt = Arc::clone(&client.interrupt);
+        let node = thread::spawn(move || {
+            let (stream, _) = listener.accept().unwrap();
+            interrupt.store(is_stopped, std::sync::atomic::Ordering::Relaxed);
+            stream.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
+            (&stream).read_to_end(&mut Vec::new())
+        });
+        let request = NodeRequest { is_repeatable, ..NodeRequest::new("PUT", "/kv/k") };
+        let timeout = Time(if is_stopped { 60_000_000 } else { 100_000 });
+        assert!(client.send(&contact("x", &address), request, timeout).is_err());
+        node.join().unwrap().expect("the connection ends");
+    }
+}

@@ -77,6 +77,12 @@ impl Transaction {
         self.writes.keys().chain(self.conditions.keys()).chain(&self.reads).next()
     }
 
+    /// Returns `true` if it writes a key on the condition of a version. Versions never come back, so then at most one of
+    /// several attempts applies.
+    pub(crate) fn applies_at_most_once(&self) -> bool {
+        self.writes.keys().any(|key| matches!(self.conditions.get(key), Some(Condition::Version(_))))
+    }
+
     /// Returns the time that it may take: the `timeout` of a request, and as much again for every thousand keys.
     pub fn timeout(&self, timeout: Time) -> Time {
         let keys = self.conditions.len() + self.reads.len() + self.writes.len();

@@ -125,9 +125,29 @@ fn e201_update_needs_its_majority_back() {
 }
 
 #[test]
-fn e202_increment_is_not_to_be_repeated() {
-    let stderr = text(&run("latency const:300; incr a --via node1", &[]).stderr);
-    assert_advises(&stderr, "KV-E202", "another incr could count it twice");
+fn e202_increment_is_settled_by_a_get() {
+    for incr in ["incr", "explain incr"] {
+        let output = run(&format!("latency const:300; {incr} a --via node1"), &[]);
+        assert_advises(&text(&[output.stdout, output.stderr].concat()), "KV-E202", "settle it by a get");
+    }
+}
+
+/// The coordinator is paused, and then a majority is. The first repeat fails, and must not claim that t1 is aborted.
+#[test]
+fn e202_commit_can_be_repeated() {
+    let failing = "put a 1; begin; incr a; pause node1; commit --via node1";
+    advised(failing, "KV-E202", "repeat it with commit t1, which cannot apply it twice", "heal; commit t1");
+    advised("begin; put a 1; pause node1; commit --via node1", "KV-E202", "a second time", "heal; commit t1");
+
+    let output =
+        run(&format!("{failing}\npause node2; commit t1 --via node3\nheal; commit t1; commit t1; get a -q"), &[]);
+    let stderr = text(&output.stderr);
+    assert!(stderr.contains("t1 may have committed already, and its repeat has failed: no quorum"), "{stderr}");
+    assert!(
+        !stderr.contains("nothing was changed") && stderr.contains("no open transaction is called 't1'"),
+        "{stderr}"
+    );
+    assert!(text(&output.stdout).ends_with("\n2\n"), "{}", text(&output.stdout));
 }
 
 #[test]
@@ -208,8 +228,9 @@ fn e201_lower_level_or_restart_succeeds() {
 }
 
 #[test]
-fn e202_key_can_be_read_afterwards() {
-    advised("kill node2; put a 1 --consistency all", "KV-E202", "read the key", "get a");
+fn e202_put_can_be_written_again() {
+    let again = "restart node2; put a 1 --consistency all";
+    advised("kill node2; put a 1 --consistency all", "KV-E202", "bring nodes back, then write it again", again);
     advised(
         "kill node2; get a --consistency all",
         "KV-E202",

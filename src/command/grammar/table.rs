@@ -48,7 +48,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))),
     command(Data, "commit", "make a transaction's writes, unless its reads are out of date", &[TRANSACTION])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Makes all writes of the current transaction, or of NAME, at one moment. If a key that it has read has changed since, it writes nothing. Either way the transaction ends.")
+        .summary("Makes all writes of the current transaction, or of NAME, at one moment. If a key that it has read has changed since, it writes nothing. Either way the transaction ends. After KV-E202, commit NAME sends the same commit again.")
         .example("begin; mput a 1 b 2; commit")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Commit { name: args.optional_text(), options: args.request() }))),
     command(Data, "abort", "drop a transaction's writes", &[TRANSACTION])

@@ -15,14 +15,14 @@ use super::counters::HttpCounters;
 use super::error::{HttpError, error_fields};
 use super::request::{self, Parameters};
 use super::{HttpLimits, HttpServer, JSON, MAX_PEER_BODY, ui};
-use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, WriteReport};
+use crate::api::{Diagnostic, Error, ErrorCode, KeyAction, KeyChange, KeyRequest, OpReport, WriteReport};
 use crate::command::escape;
 use crate::command::render::json;
 use crate::page::{LiveState, PageData, html};
 use crate::remote::Identity;
 use crate::remote::transaction::{decode_request, encode_response};
 use crate::server::service::{AdminChange, ClientConnection, KeyListing, Service, StatusView};
-use crate::types::{Value, Version};
+use crate::types::{Time, Value, Version};
 
 /// The state that all handlers share.
 struct AppState<S> {
@@ -114,8 +114,7 @@ async fn write<S: Service>(
         }
         (Some(_), _) => return Err(HttpError::bad_request("an increment has no body, condition or ttl", "omit them")),
     };
-    let request = KeyRequest { key, action, options: query.options };
-    let written = app.service.request(request, query.timeout, client.0).await?.into_written();
+    let written = write_key(&app, KeyRequest { key, action, options: query.options }, query.timeout, client).await?;
     let fields = match (query.increment, &written.value) {
         (Some(_), Some(sum)) => json::bytes("value", sum),
         _ => json!({}),
@@ -148,8 +147,19 @@ async fn delete_key<S: Service>(
         None => KeyAction::Delete,
     };
     let request = KeyRequest { key: request::key(&uri)?, action, options: query.options };
-    let deleted = app.service.request(request, query.timeout, client.0).await?.into_written();
+    let deleted = write_key(&app, request, query.timeout, client).await?;
     Ok(acknowledged(json!({ "existed": deleted.existed }), &deleted))
+}
+
+async fn write_key<S: Service>(
+    app: &App<S>,
+    request: KeyRequest,
+    timeout: Option<Time>,
+    client: Client,
+) -> Result<WriteReport, Error> {
+    let action = request.action.clone();
+    let result = app.service.request(request, timeout, client.0).await;
+    result.map(OpReport::into_written).map_err(|error| action.with_own_hint(error))
 }
 
 async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {

@@ -601,3 +601,18 @@ fn oversized_transaction_gets_e131() {
     }
     assert_eq!(server.fake.last_call(), "");
 }
+
+#[test]
+fn indeterminate_update_has_its_own_hint() {
+    let server = Server::start(HttpLimits::default());
+    for (method, target, fields, advice) in [
+        ("POST", "/kv/timeout?increment=1", "", "settle it by a get"),
+        ("PUT", "/kv/timeout", "If-None-Match: *\r\n", "with the same condition"),
+        ("DELETE", "/kv/timeout", "If-Match: *\r\n", "with the same condition"),
+    ] {
+        let reply = server.connect().ask(method, target, fields, "");
+        let error = reply.json();
+        assert!(reply.status == 504 && error["indeterminate"] == true, "{error}");
+        assert!(error["hint"].as_str().unwrap().contains(advice), "{error}");
+    }
+}

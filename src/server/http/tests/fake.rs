@@ -93,6 +93,9 @@ impl Service for Fake {
                 self.held.lock().unwrap().insert(key.clone(), (value, version));
                 (version, false)
             }
+            KeyAction::Change(_) if key.bytes() == b"timeout" => {
+                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new() });
+            }
             KeyAction::Change(change) => {
                 let mut held = self.held.lock().unwrap();
                 let old = held.get(&key).map(|(value, version)| Entry::new(Some(value.clone()), *version, None));
