@@ -18,6 +18,7 @@ mod growth;
 mod hints;
 mod inspection;
 mod interruptions;
+mod late_effects;
 mod leader_failover;
 mod long_commands;
 mod long_load;

@@ -8,6 +8,7 @@ mod clock;
 mod faults;
 mod fd_limit;
 mod http;
+mod late_effects;
 mod load;
 mod rebuild;
 mod transactions;

@@ -47,7 +47,7 @@ fn primary(nodes: &[Node], key: &str, flags: &[&str]) -> String {
 }
 
 /// A client that goes on: a line in, an object out.
-struct Talk {
+pub(super) struct Talk {
     child: Child,
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
@@ -55,7 +55,7 @@ struct Talk {
 }
 
 impl Talk {
-    fn start(nodes: &[Node], flags: &[&str]) -> Talk {
+    pub(super) fn start(nodes: &[Node], flags: &[&str]) -> Talk {
         let mut command = client(nodes, &[flags, &["--format", "json"]].concat());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut asides = child.stderr.take().unwrap();
@@ -68,11 +68,11 @@ impl Talk {
         Talk { input: child.stdin.take(), child, output, asides }
     }
 
-    fn send(&mut self, line: &str) {
+    pub(super) fn send(&mut self, line: &str) {
         writeln!(self.input.as_ref().unwrap(), "{line}").unwrap();
     }
 
-    fn ask(&mut self, line: &str) -> Json {
+    pub(super) fn ask(&mut self, line: &str) -> Json {
         self.send(line);
         let mut answer = String::new();
         self.output.read_line(&mut answer).unwrap();
@@ -80,7 +80,7 @@ impl Talk {
     }
 
     /// What it said beside its answers, and its exit code.
-    fn end(mut self) -> (String, Option<i32>) {
+    pub(super) fn end(mut self) -> (String, Option<i32>) {
         drop(self.input.take());
         let status = self.child.wait().unwrap();
         (self.asides.join().unwrap(), status.code())
