@@ -33,7 +33,9 @@ fn stopped(command: &'static str, error: CommandError) -> CommandError {
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
         CommandError::Cluster(error) if error.is_indeterminate() => {
-            ": the command may or may not take effect".to_owned()
+            // Ctrl-C leaves the same doubt as a timeout, so the same advice on repeating holds.
+            let advice = error.diagnostic().hint.map_or(String::new(), |hint| format!("; {hint}"));
+            format!(": the command may or may not take effect{advice}")
         }
         CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
         error => return error,
@@ -48,6 +50,8 @@ mod tests {
     #[test]
     fn stopped_write_may_take_effect() {
         let error = Error::WriteUnanswered { asked: "node a does not answer".to_owned() };
-        assert_eq!(stopped("put", error.into()).to_string(), "put stopped: the command may or may not take effect");
+        let text = stopped("put", error.into()).to_string();
+        assert!(text.starts_with("put stopped: the command may or may not take effect; "), "{text}");
+        assert!(text.ends_with("write it again"), "{text}");
     }
 }
