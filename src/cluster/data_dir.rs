@@ -47,6 +47,8 @@ struct ClusterScan {
     logs: BTreeMap<String, LogRecovery>,
     /// The stores of the logs that have any record, until their nodes start.
     stores: BTreeMap<String, (Store, RecoveredState)>,
+    /// A node whose log has lost data, and every topology with it.
+    emptied: Option<String>,
     /// Node directories that the newest topology does not name.
     leftovers: Vec<String>,
 }
@@ -83,6 +85,9 @@ impl ClusterDir {
         let members: Vec<&str> = members.iter().map(|member| &*member.label).collect();
         incomplete.refuse_needed(&members)?;
         if scan.newest.is_none() {
+            if let Some(label) = scan.emptied.take().filter(|_| self.directory.has_nodes()) {
+                return Err(StorageError::NothingIntact { label });
+            }
             directory::expect_empty_cluster(Some(&self.directory), &without_log)?;
         }
 
@@ -104,6 +109,8 @@ impl ClusterScan {
         if let Some(topology) = &topology {
             let end = LogState::new(topology.epoch(), &topology.encode(), state.log.last_sequence);
             self.closed.check(label, end, state.recovering)?;
+        } else if state.recovering {
+            self.emptied = Some(label.to_owned());
         }
 
         // `None` is below every epoch, so a log without a topology never wins.
@@ -198,8 +205,9 @@ fn find_logs(world: &World, scan: &ClusterScan, report: &mut OpenReport) -> Resu
         let label = &*member.label;
         let is_joiner = !newest.record().members.contains(&member);
 
-        // A member's log holds at least a topology, so an empty log is not the one that it left.
-        match scan.logs.get(label).filter(|log| log.records > 0 || is_joiner) {
+        // A member's log holds at least a topology, so an empty log is not the one that it left, unless recovery
+        // has just set all of it aside, and recorded that loss.
+        match scan.logs.get(label).filter(|log| log.records > 0 || log.set_aside.is_some() || is_joiner) {
             Some(log) => {
                 report.notes.extend(log.note(label));
                 report.recovered.push((label.to_owned(), log.records));

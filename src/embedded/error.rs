@@ -271,6 +271,10 @@ fn storage_text(error: &StorageError) -> Option<String> {
         StorageError::AllLogsGone { directory } => {
             format!("the files of all servers in {directory} are missing; put them back, or choose another directory")
         }
+        StorageError::NothingIntact { label } => format!(
+            "the log of {label} is lost from its start, and no other server is left to rebuild it from (damaged files \
+             are kept as {label}/*.damaged-N); restore the whole directory from a backup, or choose another directory"
+        ),
         StorageError::Foreign { file } => format!(
             "'{}' does not belong to the store; move it elsewhere, or choose another directory",
             file.escape_debug()

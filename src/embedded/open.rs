@@ -349,7 +349,7 @@ impl StoreRecovery {
     fn expect_empty_store(&self, inner: &StoreInner) -> Result<(), StorageError> {
         // It may have been the only member, whose data was set aside.
         if let Some(label) = self.emptied.first() {
-            return Err(StorageError::missing_log(label));
+            return Err(StorageError::NothingIntact { label: label.clone() });
         }
         directory::expect_empty_cluster(inner.directory.as_ref(), &self.orphans)
     }

@@ -17,6 +17,8 @@ pub enum StorageError {
     MissingSegment { directory: String, after: u64 },
     /// FORMAT says that there are nodes, but none of their logs is left.
     AllLogsGone { directory: String },
+    /// `--recover prefix` has set the log of `label` aside from before its first topology, and no other log has one.
+    NothingIntact { label: String },
     /// A merge has moved the record. Users never see this error: look the key up again to get its new location.
     SegmentReplaced { directory: String, segment: u32 },
     /// A file that kvsim did not create is in the data directory. Nothing was changed.
@@ -68,9 +70,10 @@ impl StorageError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Damaged { .. } | Self::DamagedFormat { .. } => ErrorCode::Damaged,
-            Self::MissingSegment { .. } | Self::AllLogsGone { .. } | Self::SegmentReplaced { .. } => {
-                ErrorCode::MissingFiles
-            }
+            Self::MissingSegment { .. }
+            | Self::AllLogsGone { .. }
+            | Self::NothingIntact { .. }
+            | Self::SegmentReplaced { .. } => ErrorCode::MissingFiles,
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => ErrorCode::ForeignFile,
             Self::Newer { .. } => ErrorCode::NewerFormat,
             Self::OtherNode { .. } | Self::FromCopy { .. } => ErrorCode::WrongLog,
@@ -169,6 +172,11 @@ impl StorageError {
             Self::AllLogsGone { directory } => error(format!("all node logs in {directory} are missing"))
                 .unchanged()
                 .hint("put the node directories back, or choose another --data-dir"),
+            Self::NothingIntact { label } => error(format!(
+                "the log of {label} is lost from its start, and no other log is left to rebuild it from (damaged \
+                 files are kept as {label}/*.damaged-N)"
+            ))
+            .hint("restore the whole directory from a backup, or choose another --data-dir"),
             Self::SegmentReplaced { directory, segment } => {
                 error(format!("segment {segment} of {directory} was replaced by a merge"))
                     .hint("look the record up again")

@@ -419,8 +419,8 @@ pub struct SegmentHeader {
 /// The reason why bytes are not a valid segment header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeaderError {
-    /// The file is not a kvsim log.
-    Foreign,
+    /// The bytes do not begin like a segment. The file is somebody else's, or its header was overwritten.
+    NoMagic,
     /// The file has this newer format version.
     Newer(u32),
     /// The header is cut off, or is not what was written.
@@ -454,12 +454,14 @@ impl SegmentHeader {
 
         let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
             // A file that ends within the magic bytes is a segment that was cut off.
-            return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::Foreign });
+            return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::NoMagic });
         };
 
         // The version is judged before the length and the checksum, which a newer format may have changed.
         match rest.try_get_u32_le() {
-            Ok(version) if version > FORMAT_VERSION => return Err(HeaderError::Newer(version)),
+            Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
+                return Err(HeaderError::Newer(version));
+            }
             Ok(_) if bytes.len() >= HEADER_BYTES => rest.advance(size_of::<u32>()),
             _ => return Err(HeaderError::Damaged),
         }
@@ -494,6 +496,8 @@ fn header_checksum(header: &[u8]) -> u64 {
 
 /// The first bytes of every segment.
 const MAGIC: [u8; 8] = *b"kvsimlog";
+/// No kvsim will have a higher format version. A higher number is garbage, and must not ask for a newer kvsim.
+const MAX_FORMAT_VERSION: u32 = 255;
 /// No log gets this far, and counting on from here cannot overflow.
 const MAX_SEQUENCE: u64 = u64::MAX / 2;
 

@@ -251,7 +251,8 @@ fn damaged_log_of_only_server_is_kept() {
     let aside = directory.path().join("node1/00000000000000000001.wal.damaged-1");
     for _ in 0..2 {
         let opened = KeyValueStore::builder().directory(directory.path()).recover_prefix(true).build();
-        assert_eq!(code(opened), "KV-E102");
+        let error = opened.unwrap_err().to_string();
+        assert!(error.starts_with("KV-E102") && error.contains("no other server is left"), "{error}");
         assert_eq!(fs::read(&aside).unwrap(), bytes);
     }
 }
@@ -259,7 +260,8 @@ fn damaged_log_of_only_server_is_kept() {
 /// The first server is read before any other log has given the ring.
 #[test]
 fn any_server_recovers_from_damage_at_its_start() {
-    for damaged in ["node1", "node2"] {
+    // The header has 64 bytes, so the first range is in the first record.
+    for (damaged, zeroed) in [("node1", 64..80), ("node2", 64..80), ("node1", 0..512), ("node2", 0..512)] {
         let directory = tempfile::tempdir().unwrap();
         let store = open(directory.path());
         for server in ["node1", "node2", "node3"] {
@@ -269,13 +271,13 @@ fn any_server_recovers_from_damage_at_its_start() {
         drop(store);
         let segment = directory.path().join(damaged).join("00000000000000000001.wal");
         let mut bytes = fs::read(&segment).unwrap();
-        // The header has 64 bytes, so this is in the first record.
-        bytes[70] ^= 1;
+        bytes.iter_mut().take(zeroed.end).skip(zeroed.start).for_each(|byte| *byte = 0);
         fs::write(&segment, &bytes).unwrap();
 
         let builder = || KeyValueStore::builder().directory(directory.path());
         assert_eq!(code(builder().build()), "KV-E101");
         drop(builder().recover_prefix(true).build().unwrap());
+        assert_eq!(fs::read(segment.with_extension("wal.damaged-1")).unwrap(), bytes);
         assert_eq!(open(directory.path()).keys_for_server(damaged).unwrap(), [b"key"]);
     }
 }

@@ -44,6 +44,24 @@ fn all_nodes_are_rebuilt_in_turn() {
     await_rebuilt(&world, nodes[2], "apple");
 }
 
+#[test]
+fn node_with_zeroed_header_is_rebuilt() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    stop(&mut world, nodes[1]);
+    let segment = world.directory(nodes[1].port).join(format!("{}/00000000000000000001.wal", nodes[1].port));
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[..512].fill(0);
+    fs::write(&segment, &bytes).unwrap();
+
+    assert!(world.refused(nodes[1].port, &[]).contains("KV-E101"));
+    world.start(nodes[1], &["--recover", "prefix"]);
+    world.says(nodes[1], "not serving: KV-E203 the node has lost part of its log");
+    await_rebuilt(&world, nodes[1], "apple");
+    assert_eq!(fs::read(segment.with_extension("wal.damaged-1")).unwrap(), bytes);
+}
+
 /// All nodes stop before the backup is put back, so the others know of the newer log only from their files.
 #[test]
 fn restored_backup_is_detected_and_rebuilt() {

@@ -1,4 +1,4 @@
-//! Flips bits in one node's log, while the cluster is down and while it runs.
+//! Flips bits in one node's log, or overwrites its header, while the cluster is down and while it runs.
 //!
 //! Down: the start is refused with the right code and changes nothing, and `--recover prefix` then has every key from the
 //! other replicas, on that node too; or what rotted is taken for the incomplete end it looks like, and no key is missed.
@@ -9,8 +9,10 @@ use std::sync::Arc;
 use kvsim::api::{OpenReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Disk};
 use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::types::Rng;
 use kvsim::{Level, SyncPolicy, Time};
 
+use crate::log_damage::overwritten_headers;
 use crate::{Row, grouped, is_hour, on_all_cores};
 
 const KEYS: u64 = 8;
@@ -34,8 +36,11 @@ fn bit_rot_is_detected() {
     let tallies = on_all_cores(bits.len() as u64, |number| {
         let (name, bit) = &bits[number as usize];
         let mut tally = Tally::default();
-        rots_down(&disk, name, *bit, &mut tally);
-        rots_running(&disk, name, *bit);
+        let mut bytes = disk.dump().remove(name).unwrap();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        let context = format!("bit {bit} of {name}");
+        rots_down(&context, &disk, name, &bytes, &mut tally);
+        rots_running(&context, &disk, name, |bytes| bytes[bit / 8] ^= 1 << (bit % 8));
         tally
     });
     let sum = |of: fn(&Tally) -> u64| tallies.iter().map(of).sum::<u64>();
@@ -49,18 +54,29 @@ fn bit_rot_is_detected() {
     row.end(bits.len() as u64, if is_hour() { 5_000 } else { 400 }, &told);
 }
 
-fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
-    let context = format!("bit {bit} of {name}");
+#[test]
+fn overwritten_header_is_rebuilt() {
+    let disk = founded();
+    let name = "node2/00000000000000000001.wal";
+    let damaged = overwritten_headers(&disk.dump()[name], &mut Rng::from_seed(1));
+    on_all_cores(damaged.len() as u64, |number| {
+        let (context, rotten) = (format!("header {number}"), &damaged[number as usize]);
+        let mut tally = Tally::default();
+        rots_down(&context, &disk, name, rotten, &mut tally);
+        assert_eq!(tally.mended, 1, "{context}");
+        rots_running(&context, &disk, name, |bytes| bytes[..rotten.len()].copy_from_slice(rotten));
+    });
+}
+
+fn rots_down(context: &str, disk: &MemoryDisk, name: &str, bytes: &[u8], tally: &mut Tally) {
     let image = disk.after_kill();
-    let mut bytes = image.dump().remove(name).unwrap();
-    bytes[bit / 8] ^= 1 << (bit % 8);
-    image.plant(name, &bytes);
+    image.plant(name, bytes);
     let before = image.dump();
     let code = match open(&image, false) {
         Ok((cluster, opened)) => {
             assert!(opened.notes.iter().any(|note| note.contains("node2: dropped an incomplete")), "{context}");
             tally.cut += 1;
-            return is_whole(&context, cluster);
+            return is_whole(context, cluster);
         }
         Err(error) => error.code().name(),
     };
@@ -72,26 +88,27 @@ fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
                 is_told("node2 may have lost data, so it was restored from the other replicas"),
                 "{context}: {opened:?}"
             );
+            assert!(is_told("node2: moved the damaged file"), "{context}: {opened:?}");
             let rotten = &before[name];
             assert!(
                 image.dump().iter().any(|(name, bytes)| name.ends_with(".damaged-1") && bytes == rotten),
                 "{context}"
             );
             tally.mended += 1;
-            is_whole(&context, cluster);
+            is_whole(context, cluster);
         }
         (opened, _) => panic!("{context}: {code}, then {:?}", opened.map(|(_, opened)| opened)),
     }
 }
 
-fn rots_running(disk: &MemoryDisk, name: &str, bit: usize) {
-    let context = format!("bit {bit} of {name}, running");
+fn rots_running(context: &str, disk: &MemoryDisk, name: &str, rot: impl Fn(&mut [u8])) {
+    let context = format!("{context}, running");
     let image = disk.after_kill();
     let (mut cluster, _) = open(&image, false).unwrap();
     let file = image.open(name).unwrap();
     let mut bytes = vec![0; file.size().unwrap() as usize];
     file.read_at(0, &mut bytes).unwrap();
-    bytes[bit / 8] ^= 1 << (bit % 8);
+    rot(&mut bytes);
     file.truncate(0).and_then(|()| file.append(&bytes)).unwrap();
     for (key, level) in (0..KEYS).flat_map(|key| [(key, Level::Quorum), (key, Level::One), (key, Level::All)]) {
         let asked = RequestOptions { level: Some(level), via: Some("node2".to_owned()), ttl: None };

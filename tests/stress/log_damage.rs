@@ -1,5 +1,6 @@
-//! Truncates random logs at every byte, and flips every bit. The log must be refused with the right code and left
-//! unchanged, or truncated before the damage. The expected result follows the specification (WAL-5).
+//! Truncates random logs at every byte, flips every bit, and overwrites a run from every byte of each header. The log
+//! must be refused with the right code and left unchanged, or truncated before the damage. The expected result follows
+//! the specification (WAL-5).
 //!
 //! One case is beyond the format: of a merged segment whose file ends early between two records nothing tells that there
 //! were more.
@@ -23,7 +24,7 @@ fn damaged_log_is_refused_or_truncated() {
     on_all_cores(logs, damage_everywhere).iter().for_each(|tally| all.add(tally));
     assert!(all.refused > 0 && all.cut > 0);
     let told = format!(
-        "truncations and bit flips: {} refused, {} cut as they should be, {} that a short log cannot tell",
+        "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} that a short log cannot tell",
         grouped(all.refused),
         grouped(all.cut),
         grouped(all.untold)
@@ -86,8 +87,43 @@ fn damage_everywhere(seed: u64) -> Tally {
             judge(&disk, segment, &flipped, &all, &segment.damaged_at(bit / 8, &all), &mut tally);
             flipped[bit / 8] ^= 1 << (bit % 8);
         }
+        for bytes in overwritten_headers(&segment.bytes, &mut Rng::from_seed(seed)) {
+            judge(&disk, segment, &bytes, &all, &Expected::Refused(&["KV-E101"]), &mut tally);
+            is_set_aside(&disk, segment, &bytes, &all);
+        }
     }
     tally
+}
+
+/// Returns copies of a segment in which zeros, ones or noise have replaced a run that begins in the header.
+pub(crate) fn overwritten_headers(intact: &[u8], rng: &mut Rng) -> Vec<Vec<u8>> {
+    let mut copies = Vec::new();
+    for start in 0..HEADER_BYTES {
+        for end in [start + 16, HEADER_BYTES, 512, 4_096] {
+            for fill in [Some(0), Some(0xff), None] {
+                let mut bytes = intact.to_vec();
+                bytes[start..end.min(intact.len())].fill_with(|| fill.unwrap_or_else(|| rng.next_u64() as u8));
+                if bytes[..HEADER_BYTES] != intact[..HEADER_BYTES] {
+                    copies.push(bytes);
+                }
+            }
+        }
+    }
+    copies
+}
+
+/// Checks that `--recover prefix` keeps the earlier segments and the damaged `bytes`, and records the loss.
+fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record]) {
+    let image = disk.after_kill();
+    image.plant(&segment.name, bytes);
+    let options = LogOptions { recover_prefix: true, ..options(1 << 20) };
+    Log::open(Arc::new(image.clone()), identity(), options, &mut |_, _| {}).unwrap();
+    assert_eq!(image.dump()[&format!("{}.damaged-1", segment.name)], bytes);
+
+    let (records, _) = open(&image).unwrap();
+    let (kept, added) = records.split_at(segment.before);
+    assert!(replayed(kept).eq(&all[..segment.before]), "{}", segment.name);
+    assert!(matches!(added[0].1.body, RecordBody::Recovering { .. }), "{}", segment.name);
 }
 
 impl Segment {

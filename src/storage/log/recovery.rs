@@ -5,6 +5,8 @@
 //! - The sequence numbers of the segments must have no gap. A merged segment covers a range of them. Inputs of the
 //!   merge that are still there lie inside that range, and are removed.
 //! - The segment that a marker file names as the newest must be there.
+//! - A bad header is damage, because it is synced before the file gets its name. But a file that shows no sign of
+//!   having been a segment is foreign, and is never touched.
 //! - A bad record before the last segment is damage, because a segment is synced before the next is created.
 //! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
 //!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.

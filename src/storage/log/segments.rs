@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::{Location, LogIdentity, LogPosition, files};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{self, FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
+use crate::storage::record::{
+    self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader,
+};
 use crate::types::sync::Arc;
 
 /// One file of the log.
@@ -47,7 +49,14 @@ impl Segment {
         let (size, bytes) = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
 
         let why = match (SegmentHeader::decode(&bytes), u32::try_from(size)) {
-            (Err(HeaderError::Foreign), _) => return Err(StorageError::Foreign { file }),
+            (Err(HeaderError::NoMagic), _) => {
+                let start = disk.open(&file).and_then(|opened| opened.read(0, size.min(SEARCHED_BYTES)));
+                let start = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
+                if !is_overwritten_segment(&start, identity.uid, first) {
+                    return Err(StorageError::Foreign { file });
+                }
+                "the header is overwritten"
+            }
             (Err(HeaderError::Newer(found)), _) => {
                 return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
             }
@@ -96,6 +105,32 @@ impl Segment {
     }
 }
 
+/// Returns `true` if a file without a header, which begins with `start`, was the segment `first` of the log `uid`.
+///
+/// Its name proves nothing, because other programs number their logs too.
+fn is_overwritten_segment(start: &[u8], uid: u64, first: u64) -> bool {
+    // No program begins a file so, but disks and file systems do after a fault.
+    let is_zeroed = start.iter().take(HEADER_BYTES).all(|byte| *byte == 0);
+    // One bad sector takes all records of a short segment. Only text is sure to be somebody's work then.
+    let is_bad_sector = start.len() <= SECTOR_BYTES && !is_text(start);
+    is_zeroed || is_bad_sector || has_record(start, uid, first)
+}
+
+fn is_text(bytes: &[u8]) -> bool {
+    str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|char| char.is_whitespace() || !char.is_control()))
+}
+
+/// Returns `true` if a record of this segment begins at any offset. Its checksum fits no other log and no other segment.
+fn has_record(bytes: &[u8], uid: u64, first: u64) -> bool {
+    let seed = record::seed(uid, first);
+    let candidates = (0..bytes.len()).filter_map(|at| {
+        let header = RecordHeader::read(&bytes[at..]).ok()?;
+        let is_near = header.sequence.checked_sub(first).is_some_and(|distance| distance <= u32::MAX.into());
+        (header.is_plausible() && is_near && header.checked_length().is_ok()).then_some((at, header))
+    });
+    candidates.take(MAX_CANDIDATES).any(|(at, header)| header.verify(&bytes[at..], seed).is_ok())
+}
+
 /// The segments of one log.
 #[derive(Debug)]
 pub struct SegmentMap {
@@ -137,3 +172,9 @@ impl SegmentMap {
 
 /// The open files of one log: 4 GiB of full segments. A dozen nodes in one process stay below the usual limit of 1,024.
 const MAX_OPEN_FILES: usize = 64;
+/// The part of a file without a header that is searched for a record: room for a damaged record, and a whole one.
+const SEARCHED_BYTES: u64 = 2 * MAX_RECORD_BYTES as u64;
+/// The most checksums that this search computes, so that no crafted file makes it quadratic.
+const MAX_CANDIDATES: usize = 256;
+/// The largest sector of common disks.
+const SECTOR_BYTES: usize = 4_096;

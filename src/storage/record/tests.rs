@@ -123,7 +123,7 @@ fn truncated_or_flipped_header_is_rejected() {
             assert_eq!(SegmentHeader::decode(&flipped), Err(HeaderError::Damaged), "bit {bit}");
         }
     }
-    assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderError::Foreign));
+    assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderError::NoMagic));
 }
 
 #[test]

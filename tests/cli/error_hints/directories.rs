@@ -97,6 +97,54 @@ fn e101_damaged_node_recovers() {
     Workspace::recovers(Workspace::damage, "KV-E101");
 }
 
+/// Overwrites the first sector of a file with zeros.
+fn zero_sector(file: PathBuf) {
+    let mut bytes = fs::read(&file).unwrap();
+    bytes.iter_mut().take(512).for_each(|byte| *byte = 0);
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn e101_node_with_zeroed_header_recovers() {
+    Workspace::recovers(|workspace| zero_sector(workspace.segment("node1")), "KV-E101");
+}
+
+/// These files only help to notice a mix-up, so a cluster opens without them.
+#[test]
+fn zeroed_notes_lose_nothing() {
+    let workspace = Workspace::new();
+    for name in ["d/_MARKS", "d/_CLOSED"] {
+        zero_sector(workspace.path(name));
+        workspace.is_whole(&[]);
+    }
+}
+
+#[test]
+fn loss_of_only_replica_is_reported() {
+    let workspace = Workspace(TempDir::new().unwrap());
+    workspace.succeeds("put apple red", &["--replicas", "1"]);
+    zero_sector(workspace.segment("node2"));
+    let said = text(&workspace.run("count", &["--recover", "prefix"]).stderr);
+    assert!(said.contains("node2: moved the damaged file") && said.contains("too few other replicas"), "{said}");
+}
+
+#[test]
+fn e102_backup_replaces_only_log() {
+    let workspace = Workspace(TempDir::new().unwrap());
+    workspace.succeeds("put apple red", &["--nodes", "1"]);
+    assert!(
+        Command::new("cp").arg("-r").args(["d", "backup"].map(|name| workspace.path(name))).status().unwrap().success()
+    );
+    zero_sector(workspace.segment("node1"));
+    for flags in [&["--recover", "prefix"][..], &[]] {
+        workspace.is_refused(flags, "KV-E102", "restore the whole directory from a backup");
+    }
+    assert!(workspace.path("d/node1/00000000000000000001.wal.damaged-1").exists());
+    workspace.rename("d", "damaged");
+    workspace.rename("backup", "d");
+    workspace.is_whole(&[]);
+}
+
 #[test]
 fn e101_restored_format_file_opens() {
     let workspace = Workspace::new();

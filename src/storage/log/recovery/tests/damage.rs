@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::storage::disk::SyncFault;
+use crate::types::rng::Rng;
 
 fn header(first: u64, merged_upto: Option<u64>) -> SegmentHeader {
     SegmentHeader { uid: UID, first_sequence: first, epoch: Epoch(0), previous_last: first - 1, merged_upto }
@@ -70,7 +71,10 @@ fn foreign_files_are_refused() {
     for (name, bytes) in [
         (FIRST, b"hello, I am somebody's letter and no log at all; I am longer than a header, too.".to_vec()),
         (FIRST, b"hello".to_vec()),
-        (FIFTH, vec![0; 100]),
+        (FIFTH, noise(5_000)),
+        // Records prove nothing if they are those of another log, or of another segment.
+        (FIRST, [noise(5_000), made(SegmentHeader { uid: 7, ..header(1, None) }, 1..=3)].concat()),
+        (FIRST, [noise(5_000), made(header(3, None), 3..=4)].concat()),
         ("notes.txt", Vec::new()),
         ("00000000000000000000.wal", Vec::new()),
         ("99999999999999999999.wal", Vec::new()),
@@ -83,7 +87,48 @@ fn foreign_files_are_refused() {
         let disk = written(3, 1 << 20, &[]);
         disk.plant(&format!("node1/{name}"), &bytes);
         is_refused(name, &disk, "KV-E103");
+        let before = disk.dump();
         assert_eq!(error(&disk, recover_prefix()).code(), "KV-E103", "{name}: not for --recover prefix either");
+        assert_eq!(disk.dump(), before, "{name}");
+    }
+}
+
+fn noise(length: usize) -> Vec<u8> {
+    let mut rng = Rng::from_seed(1);
+    (0..length).map(|_| rng.next_u64() as u8).collect()
+}
+
+/// The log has a merged segment, a long one, a short one, and a last one without records.
+#[test]
+fn overwritten_header_is_damage() {
+    let segments = [(1, Some(4), 2..4), (5, None, 5..205), (205, None, 205..207), (207, None, 207..207)];
+    let sound = MemoryDisk::new();
+    for (first, upto, sequences) in segments.clone() {
+        sound.plant(&format!("node1/{first:020}.wal"), &made(header(first, upto), sequences));
+    }
+
+    for (number, (first, ..)) in segments.into_iter().enumerate() {
+        let name = segment(&sound, number);
+        let intact = sound.dump().remove(&name).unwrap();
+        let all = intact.len();
+        let mut damages = vec![(0, vec![0; all]), (0, vec![b'x'; 12 + 8])];
+        for (at, length) in [(0, 16), (4, 16), (8, 16), (12, 16), (0, HEADER_BYTES), (0, 512), (0, 4_096)] {
+            let length = length.min(all);
+            damages.extend([vec![0; length], vec![0xff; length], noise(length)].map(|bytes| (at, bytes)));
+        }
+
+        for (at, garbage) in damages {
+            let context = format!("{} bytes of {:#x} at {at} of {name}", garbage.len(), garbage[0]);
+            let mut bytes = intact.clone();
+            bytes[at..at + garbage.len()].copy_from_slice(&garbage);
+            let disk = with_file(&sound, &name, &bytes);
+            is_refused(&context, &disk, "KV-E101");
+
+            let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
+            assert_eq!(disk.dump()[&recovered.set_aside.unwrap()], bytes, "{context}");
+            let loss = replayed.iter().find(|(_, record)| record.sequence == first).unwrap();
+            assert_eq!(loss.1.body, record::RecordBody::Recovering { lost: record::LostData::Synced }, "{context}");
+        }
     }
 }
 
