@@ -33,7 +33,7 @@ pub(crate) mod workload;
 
 pub use error::Error;
 
-pub use crate::node::NodeOutage;
+pub use crate::node::{NodeOutage, RestoreWait};
 pub use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 pub use crate::protocol::resends::ResendOptions;
 pub use crate::protocol::ring_change::RepairStats;

@@ -41,7 +41,7 @@ pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters,
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use merged_scan::{MergedScan, hide_cleared, list_page};
-pub use outage::NodeOutage;
+pub use outage::{NodeOutage, RestoreWait};
 pub use replica::{Durability, Replica, Staged};
 pub use transactions::SWEEP_EVERY;
 

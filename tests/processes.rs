@@ -7,6 +7,7 @@ mod client;
 mod clock;
 mod faults;
 mod fd_limit;
+mod health;
 mod http;
 mod late_effects;
 mod load;

@@ -19,7 +19,8 @@ use crate::types::{Diagnostic, ErrorCode, Key, LimitError, Unchanged, Value, Ver
 /// [an error type of its own](crate::Error).
 ///
 /// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,
-/// `percent` the progress of a ring change, and `remedy` the hint.
+/// `percent` the progress of a ring change, and `remedy` the hint. `restore` is set if replicas are recovering, and is
+/// the step that gets them restored.
 ///
 /// # Examples
 ///
@@ -76,6 +77,7 @@ pub enum Error {
         reachable: usize,
         missing: Vec<(String, Cow<'static, str>)>,
         is_disk_full: bool,
+        restore: Option<String>,
     },
     /// E202: the commit of a transaction was not confirmed. **All its writes may take effect, or none.**
     CommitUnknown { missing: Vec<(String, Cow<'static, str>)> },
@@ -96,13 +98,24 @@ pub enum Error {
     /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
     ///
     /// `missing` lists each unreachable replica with the reason.
-    NoQuorum { is_write: bool, needed: usize, reachable: usize, missing: Vec<(String, Cow<'static, str>)> },
+    NoQuorum {
+        is_write: bool,
+        needed: usize,
+        reachable: usize,
+        missing: Vec<(String, Cow<'static, str>)>,
+        restore: Option<String>,
+    },
     /// E202: too few replicas acknowledged a write in time. **The write may still take effect.**
     ///
     /// `acks` lists the replicas that answered, `missing` the others with the reason.
-    WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
+    WriteTimeout {
+        needed: usize,
+        acks: Vec<String>,
+        missing: Vec<(String, Cow<'static, str>)>,
+        restore: Option<String>,
+    },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
-    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
+    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)>, restore: Option<String> },
     /// An error that is known only by its description, such as one that another node has reported.
     Relayed(Diagnostic),
     /// E145: no live node answered the request. `asked` says which were tried, and why they failed.
@@ -316,11 +329,11 @@ impl Error {
                     .unchanged()
                     .hint("try again, with fewer clients on this key")
             }
-            Self::NoMajority { of, needed, reachable, missing, is_disk_full } => {
+            Self::NoMajority { of, needed, reachable, missing, is_disk_full, restore } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 let remedy = match is_disk_full {
-                    true => format!("{}try again", first_remedy(missing)),
-                    false => format!("{}, or raise --timeout if they are only slow", node_remedy(missing)),
+                    true => format!("{}try again", first_remedy(missing, restore.as_deref())),
+                    false => format!("{}, or raise --timeout if they are only slow", node_remedy(missing, restore.as_deref())),
                 };
                 error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
                     .unchanged()
@@ -346,19 +359,19 @@ impl Error {
                 error(format!("{cause}: {}{effect}", too_few(acks, *needed, missing)))
                     .hint(format!("{}, then {retry}", disk_remedy(*is_full, failed)))
             }
-            Self::NoQuorum { is_write, needed, reachable, missing } => {
+            Self::NoQuorum { is_write, needed, reachable, missing, restore } => {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 error(format!("no quorum: {votes}{}", reasons(missing)))
                     .unchanged_if(*is_write)
-                    .hint(quorum_hint(*reachable, missing))
+                    .hint(quorum_hint(*reachable, missing, restore.as_deref()))
             }
-            Self::WriteTimeout { needed, acks, missing } => {
+            Self::WriteTimeout { needed, acks, missing, restore } => {
                 error(format!("timeout: {}{MAY_TAKE_EFFECT}", too_few(acks, *needed, missing)))
-                    .hint(format!("{READ_PROVES_NOTHING}: {}write it again", first_remedy(missing)))
+                    .hint(format!("{READ_PROVES_NOTHING}: {}write it again", first_remedy(missing, restore.as_deref())))
             }
-            Self::ReadTimeout { needed, acks, missing } => {
+            Self::ReadTimeout { needed, acks, missing, restore } => {
                 error(format!("timeout: {}", too_few(acks, *needed, missing)))
-                    .hint(read_timeout_hint(acks.len(), missing))
+                    .hint(read_timeout_hint(acks.len(), missing, restore.as_deref()))
             }
             Self::Relayed(diagnostic) => diagnostic.clone(),
             Self::NoNodeAnswered { asked, is_write, remedy } => {
@@ -500,12 +513,12 @@ fn answers(needed: usize) -> &'static str {
 }
 
 /// Returns the remedies for E201 that can work, given how many replicas are reachable and which are not.
-fn quorum_hint(reachable: usize, missing: &[(String, Cow<'static, str>)]) -> String {
+fn quorum_hint(reachable: usize, missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
     let lower = format!("lower the consistency level (--consistency {reachable})");
     match (reachable, missing) {
-        (0, _) => format!("{}, then try again", node_remedy(missing)),
+        (0, _) => format!("{}, then try again", node_remedy(missing, restore)),
         (_, []) => format!("the key has too few replicas, so {lower}"),
-        _ => format!("{}, or {lower}", node_remedy(missing)),
+        _ => format!("{}, or {lower}", node_remedy(missing, restore)),
     }
 }
 
@@ -527,28 +540,31 @@ pub(crate) fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
 }
 
 /// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
-fn first_remedy(missing: &[(String, Cow<'static, str>)]) -> String {
+fn first_remedy(missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
     let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
     match (&full[..], missing) {
         ([], []) => String::new(),
-        ([], _) => format!("{}, then ", node_remedy(missing)),
+        ([], _) => format!("{}, then ", node_remedy(missing, restore)),
         _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
     }
 }
 
 /// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
-fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)]) -> String {
+fn read_timeout_hint(answers: usize, missing: &[(String, Cow<'static, str>)], restore: Option<&str>) -> String {
     match answers {
-        0 if missing.iter().all(|(_, why)| *why != OVERLOADED) => {
+        0 if restore.is_none() && missing.iter().all(|(_, why)| *why != OVERLOADED) => {
             "try again, or through another node (at the prompt: --via NODE)".to_owned()
         }
-        0 => quorum_hint(0, missing),
-        _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing)),
+        0 => quorum_hint(0, missing, restore),
+        _ => format!("{}, or lower the consistency level (--consistency {answers})", node_remedy(missing, restore)),
     }
 }
 
-/// Returns the remedy that makes the `missing` nodes answer again.
-pub(crate) fn node_remedy(missing: &[(String, Cow<'static, str>)]) -> &'static str {
+/// Returns the remedy that makes the `missing` nodes answer again. The step to `restore` replicas counts first.
+pub(crate) fn node_remedy<'a>(missing: &[(String, Cow<'static, str>)], restore: Option<&'a str>) -> &'a str {
+    if let Some(restore) = restore {
+        return restore;
+    }
     match missing.iter().filter(|(_, why)| *why == OVERLOADED).count() {
         0 => "bring nodes back",
         overloaded if overloaded == missing.len() => "lower the load until the queues drain",

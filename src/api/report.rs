@@ -541,7 +541,7 @@ pub struct Placement {
 pub struct NodeReport {
     /// The label of the node.
     pub id: String,
-    /// `up`, `down`, `joining`, `leaving`, `recovering`, `read-only`, `stopped`, `paused`.
+    /// `up`, `down`, `joining`, `leaving`, `recovering`, `read-only`, `stopped`, `paused`, `stopping`.
     pub state: &'static str,
     /// The faults injected into this node.
     #[serde(skip)]
@@ -676,7 +676,7 @@ pub struct MembersReport {
     pub leaders: Vec<LeaderView>,
     /// The only node that was asked; `None` if all were asked.
     pub seen_by: Option<String>,
-    /// Sentences that name the nodes which could not be asked.
+    /// Sentences that name the nodes which could not be asked, or which are up and do not serve.
     pub notes: Vec<String>,
 }
 

@@ -152,6 +152,11 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     }
 }
 
+/// Returns a note if a node in this `state` refuses requests, although gossip rightly calls it up.
+pub fn outage_note(label: &str, state: &str) -> Option<String> {
+    ["recovering", "read-only", "stopped"].contains(&state).then(|| format!("{label} is running, but {state}"))
+}
+
 /// Returns the share of the hash space for which each node is the primary, from 0 to 1.
 pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
     shares(ring, 1)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 use super::world::World;
-use crate::api::summary::down_note;
+use crate::api::summary::{down_note, outage_note};
 use crate::api::{Error, LeaderReport, LeaderView, MemberViewReport, MembersReport, VoterReport};
 use crate::protocol::agent::Agent;
 use crate::protocol::membership::MemberView;
@@ -71,6 +71,7 @@ impl Cluster {
             let paused = world.processes().filter(|(id, _)| world.faults.is_paused(*id));
             notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", world.label(id))));
         }
+        notes.extend(observers.iter().filter_map(|(id, _)| outage_note(&world.label(*id), world.state(*id))));
 
         Ok(MembersReport {
             members: rows.into_values().collect(),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::task::Poll;
 
 use super::Cluster;
+use super::change::ChangeLog;
 use super::check::ack_history::{loss_reports, write_summary};
 use super::world::World;
 use super::world::clients::PendingClient;
@@ -210,7 +211,8 @@ impl Cluster {
             Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
-                Err(outcome::error(failed, attempt, node, &CoordinatorFacts { world: &self.world, coordinator: node }))
+                let facts = CoordinatorFacts { world: &self.world, changes: &self.changes, coordinator: node };
+                Err(outcome::error(failed, attempt, node, &facts))
             }
         };
         self.finish(answer.operation, report);
@@ -220,7 +222,7 @@ impl Cluster {
     pub(super) fn on_conclusion(&mut self, node: NodeId, id: OperationId, conclusion: Conclusion) {
         let Some(client) = self.world.clients.open.get(&id) else { return };
         let took = self.world.now.since(client.started);
-        let facts = CoordinatorFacts { world: &self.world, coordinator: node };
+        let facts = CoordinatorFacts { world: &self.world, changes: &self.changes, coordinator: node };
         let report = conclusion.map(|values| OpReport::Committed(TransactionReport { values, took }));
         self.finish(id, report.map_err(|error| outcome::transaction_error(error, node, &facts)));
     }
@@ -281,9 +283,9 @@ impl Cluster {
         let needed = client.request.level.need(self.world.topology.replicas(client.request.key.token()).len());
         let missing = vec![(self.world.label(client.coordinator), why.into())];
         let error = match client.request.op {
-            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+            ref op if !op.is_write() => Error::ReadTimeout { needed, acks: Vec::new(), missing, restore: None },
             ClientOp::Transaction(_) => Error::CommitUnknown { missing },
-            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing },
+            _ => Error::WriteTimeout { needed, acks: Vec::new(), missing, restore: None },
         };
         self.finish(id, Err(error));
     }
@@ -317,6 +319,7 @@ impl Cluster {
 /// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
 struct CoordinatorFacts<'a> {
     world: &'a World,
+    changes: &'a ChangeLog,
     coordinator: NodeId,
 }
 
@@ -333,6 +336,14 @@ impl NodeFacts for CoordinatorFacts<'_> {
         let began = self.world.now.since(self.world.config.timeout);
         let is_overloaded = known == NO_ANSWER && self.world.was_overloaded(node, began);
         why_silent(self.world, node, Some(self.coordinator), if is_overloaded { OVERLOADED.into() } else { known })
+    }
+
+    fn is_recovering(&self, node: NodeId) -> bool {
+        self.world.is_recovering(node)
+    }
+
+    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
+        Some(self.changes.restore_remedy(self.world, recovering, self.coordinator))
     }
 }
 
@@ -360,7 +371,7 @@ fn choose_coordinator(
         None => {
             let missing = replicas.iter().map(|&id| (world.label(id), why_silent(world, id, None, "down".into())));
             let needed = level.need(replicas.len());
-            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
+            Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect(), restore: None })
         }
     }
 }

@@ -201,18 +201,18 @@ fn library_text(error: &ClusterError) -> Option<String> {
             format!("server '{label}' already exists (names ignore case); choose another name")
         }
         ClusterError::NoNodes => "the store has no servers; add one with add_server()".to_owned(),
-        ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => format!(
+        ClusterError::NoQuorum { is_write, needed, reachable, missing, .. } if missing.is_empty() => format!(
             "the consistency level needs {needed} servers, the store has {reachable}{}; add servers, or lower the \
              level",
             unchanged(*is_write)
         ),
-        ClusterError::NoQuorum { is_write, needed, reachable, missing } => format!(
+        ClusterError::NoQuorum { is_write, needed, reachable, missing, .. } => format!(
             "the consistency level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the \
              store again",
             reasons(missing),
             unchanged(*is_write)
         ),
-        ClusterError::WriteTimeout { needed, acks, missing } => format!(
+        ClusterError::WriteTimeout { needed, acks, missing, .. } => format!(
             "the consistency level needs {needed} servers, {} answered{}: the write may or may not take effect; check \
              the disk, then open the store again; repeat the write only if applying it twice does no harm",
             acks.len(),
@@ -225,12 +225,12 @@ fn library_text(error: &ClusterError) -> Option<String> {
             if *is_write { ": the write may or may not take effect" } else { "" },
             if *is_full { "free some space" } else { "check the disk" }
         ),
-        ClusterError::ReadTimeout { needed, acks, missing } => format!(
+        ClusterError::ReadTimeout { needed, acks, missing, .. } => format!(
             "the consistency level needs {needed} servers, {} answered{}; check the disk, then open the store again",
             acks.len(),
             reasons(missing)
         ),
-        ClusterError::NoMajority { of, needed, reachable, missing, is_disk_full } => format!(
+        ClusterError::NoMajority { of, needed, reachable, missing, is_disk_full, .. } => format!(
             "{of} needs {needed} servers, {reachable} can answer{}: nothing was changed; {}, then open the store again",
             reasons(missing),
             if *is_disk_full { "free some space" } else { "check the disk" }

@@ -219,9 +219,13 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
     let is_write = kind == ReadOrWrite::Write;
     op.map_err(|no_plan| match no_plan {
         NoPlan::NoNodes => Error::NoNodes,
-        NoPlan::TooFewReplicas { need, replicas } => {
-            Error::NoQuorum { is_write, needed: usize::from(need), reachable: replicas.len(), missing: Vec::new() }
-        }
+        NoPlan::TooFewReplicas { need, replicas } => Error::NoQuorum {
+            is_write,
+            needed: usize::from(need),
+            reachable: replicas.len(),
+            missing: Vec::new(),
+            restore: None,
+        },
     })
 }
 

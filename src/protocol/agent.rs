@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use leader::{ChangeId, ChangeRequest, LeaderTask};
+pub use leader::{ChangeId, ChangeRequest, LeaderTask, awaited_by};
 
 use super::election::{Election, ElectionEvent, ElectionMessage, ElectionOptions, ElectionOutbox, HardState};
 use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};

@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use super::routing_table::cluster_of;
 use super::{LiveClient, NodeAddr};
 use crate::api::backend::unsupported;
+use crate::api::summary::outage_note;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, Error, Inspection, KeyAction, KeyRequest, LeaderReport,
     LeaderView, MemberViewReport, MembersReport, MetricsView, NoLeaderReason, NodeCounters, NodeReport, NodeViews,
@@ -152,6 +153,11 @@ impl Inspection for LiveClient {
         if let Some(stage) = &self.routing.change {
             self.notes.push(format!("a ring change is in progress: {stage}"));
         }
+        for (node, status) in &pages {
+            if let Some(outage) = status.as_ref().and_then(|status| status["outage"].as_str()) {
+                self.notes.push(format!("{}: {outage}", node.label));
+            }
+        }
 
         // A node that is down names no cluster, but its host ID needs one.
         let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
@@ -184,6 +190,7 @@ impl NodeViews for LiveClient {
                 continue;
             };
             leaders.push(leader_view(&node, &status));
+            notes.extend(outage_note(&node.label, status["state"].as_str().unwrap_or_default()));
             members.extend(items(&view, "members").map(|member| MemberViewReport {
                 id: label(member),
                 state: member_state(member),
@@ -239,8 +246,7 @@ impl LiveClient {
     /// Returns the report of a node from its page `/status`. Without the page it is down.
     fn node_report(&self, node: &NodeAddr, status: Option<&Json>) -> NodeReport {
         let Some(status) = status else { return self.bare_report(&node.label, "down") };
-        let state =
-            ["joining", "recovering", "read-only", "stopped"].into_iter().find(|state| status["state"] == *state);
+        let state = NODE_STATES.into_iter().find(|state| status["state"] == *state);
         let log_bytes = number(status, "log_bytes");
         let tombstones = number(status, "tombstones");
         NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state.unwrap_or("up")) }
@@ -315,3 +321,6 @@ fn replica_reads(metrics: &[u8], source: &str) -> u64 {
     let name = format!("kvsim_replica_reads_total{{from=\"{source}\"}}");
     String::from_utf8_lossy(metrics).lines().find_map(|line| line.strip_prefix(&name)?.trim().parse().ok()).unwrap_or(0)
 }
+
+/// The states in `/status` other than `serving`, which the prompt calls `up`.
+const NODE_STATES: [&str; 6] = ["joining", "leaving", "recovering", "read-only", "stopped", "stopping"];

@@ -227,6 +227,35 @@ fn e201_lower_level_or_restart_succeeds() {
     advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
 }
 
+/// All three nodes have lost power, and node1 is back.
+const AFTER_POWER_LOSS: &str = "put a 1 --consistency all; advance 1s; kill node1 --power-loss; kill node2 --power-loss; \
+                                kill node3 --power-loss; restart node1";
+
+#[test]
+fn e201_recovering_replicas_name_awaited_node() {
+    let two_up = format!("{AFTER_POWER_LOSS}; restart node2; advance 5s");
+    for request in ["get a", "incr a"] {
+        retried(&format!("{two_up}; {request}"), "KV-E201", "restart node3");
+    }
+    let removal = "removenode node3 --force";
+    advised(&format!("{two_up}; get a"), "KV-E201", removal, &format!("{removal}; advance 10s; get a"));
+    retried(&format!("{two_up}; {removal}; get a"), "KV-E201", "advance 10s");
+    let commit = format!("{two_up}; begin; put a 2; put b 2; commit");
+    advised(&commit, "KV-E201", "restart node3", "restart node3; begin; put a 2; put b 2; commit");
+    assert!(text(&run(&format!("{two_up}; members"), &[]).stdout).contains("node2 is running, but recovering"));
+}
+
+/// The only replica that is up would refuse a read at a lower level too.
+#[test]
+fn e201_lone_recovering_replica_names_the_others() {
+    retried(&format!("{AFTER_POWER_LOSS}; get a"), "KV-E202", "restart node2; restart node3");
+    let failing = format!("{AFTER_POWER_LOSS}; advance 20s; get a");
+    retried(&failing, "KV-E201", "restart node2; restart node3");
+    let removal = "removenode node2 node3 --force";
+    advised(&failing, "KV-E201", removal, &format!("{removal}; advance 10s; get a"));
+    assert!(!text(&run(&failing, &[]).stderr).contains("--consistency"));
+}
+
 #[test]
 fn e202_put_can_be_written_again() {
     let again = "restart node2; put a 1 --consistency all";

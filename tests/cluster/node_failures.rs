@@ -20,7 +20,7 @@ fn quorum_tolerates_only_one_failure() {
     cluster.kill("node3").unwrap();
     let started = cluster.now();
     match cluster.put(b"new", b"2", &PLAIN).unwrap_err() {
-        Error::WriteTimeout { needed, acks, mut missing } => {
+        Error::WriteTimeout { needed, acks, mut missing, .. } => {
             missing.sort_unstable();
             assert_eq!((needed, acks), (2, vec!["node2".to_owned()]));
             assert_eq!(missing, [("node1".to_owned(), "down".into()), ("node3".to_owned(), "down".into())]);

@@ -305,8 +305,13 @@ impl World {
         ended
     }
 
+    /// Until it serves, or at least takes writes. Outside Linux a killed node comes back recovering, and may wait for
+    /// nodes that the test starts only afterwards.
     pub(crate) fn await_ready(&self, node: Node) {
-        self.until("it serves", || is_ready(node).then_some(()));
+        self.until("it serves", || {
+            let (status, reason) = ask(node, "GET", "/healthz", b"")?;
+            (status == 200 || reason.contains("when its machine went down")).then_some(())
+        });
     }
 
     /// Until the ring has so many members, and no change is under way, as this node knows.

@@ -19,11 +19,14 @@ impl Error {
     pub(crate) fn with_hint_for(self, change: &KeyChange) -> Error {
         let is_increment = matches!(change, KeyChange::Increment(_));
         let first = match &self {
-            Error::NoQuorum { reachable, missing, .. } if *reachable <= missing.len() => {
-                let hint = format!("{}: this needs a majority at every consistency level", node_remedy(missing));
+            Error::NoQuorum { reachable, missing, restore, .. } if *reachable <= missing.len() => {
+                let hint = format!(
+                    "{}: this needs a majority at every consistency level",
+                    node_remedy(missing, restore.as_deref())
+                );
                 return Error::Relayed(self.diagnostic().hint(hint));
             }
-            Error::WriteTimeout { missing, .. } => first_remedy(missing),
+            Error::WriteTimeout { missing, restore, .. } => first_remedy(missing, restore.as_deref()),
             Error::ReplicaDisks { is_write: true, is_full, failed, .. } => {
                 format!("{}, then ", disk_remedy(*is_full, failed))
             }

@@ -23,6 +23,16 @@ pub(crate) trait NodeFacts {
     fn why(&self, _node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
         known
     }
+
+    /// Returns true if the node is known to be up and recovering.
+    fn is_recovering(&self, _node: NodeId) -> bool {
+        false
+    }
+
+    /// Returns the step that gets the `recovering` nodes restored, if the caller knows one.
+    fn restore_remedy(&self, _recovering: &[NodeId]) -> Option<String> {
+        None
+    }
 }
 
 /// The kind of operation that failed.
@@ -55,7 +65,10 @@ pub(crate) fn error(
                 Some(failed) => {
                     Error::ReplicaDisks { is_full: true, is_write, failed, needed, acks: acks(votes, facts), missing }
                 }
-                None => Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing },
+                None => {
+                    let restore = restore_for(votes, facts);
+                    Error::NoQuorum { is_write, needed, reachable: votes.acks.len(), missing, restore }
+                }
             };
         }
         Ok(Outcome::Indeterminate(votes)) => {
@@ -69,9 +82,10 @@ pub(crate) fn error(
                 return Error::ReplicaDisks { is_full: has_full_disk(votes), is_write, failed, needed, acks, missing };
             }
 
+            let restore = restore_for(votes, facts);
             return match attempt {
-                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
-                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing, restore },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing, restore },
             };
         }
         Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
@@ -83,8 +97,14 @@ pub(crate) fn error(
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
     let belief = format!("{} believes it is down", facts.name(coordinator));
     let why = |node| (facts.name(node), facts.why(node, belief.clone().into()));
-    let missing = dead.into_iter().map(why).collect();
-    Error::NoQuorum { is_write, needed: need.into(), reachable: alive.len(), missing }
+    let mut missing: Vec<_> = dead.into_iter().map(why).collect();
+
+    // A recovering replica would refuse a read at a lower level too, so it is not reachable for one.
+    let recovering: Vec<NodeId> =
+        alive.iter().copied().filter(|node| !is_write && facts.is_recovering(*node)).collect();
+    missing.extend(recovering.iter().map(|node| (facts.name(*node), RECOVERING.into())));
+    let reachable = alive.len() - recovering.len();
+    Error::NoQuorum { is_write, needed: need.into(), reachable, missing, restore: restore(&recovering, facts) }
 }
 
 /// Returns the error of a transaction, or of a request that could not get past an intent.
@@ -124,7 +144,11 @@ pub(crate) fn transaction_error(failed: TransactionError, coordinator: NodeId, f
         Some(_) => "the record of a transaction".to_owned(),
         None => format!("the key '{}'", escape::abbreviated(key.bytes())),
     };
-    Error::NoMajority { of, needed, reachable, missing, is_disk_full }
+    let restore = match &outcome {
+        Ok(Outcome::Failed(votes) | Outcome::Indeterminate(votes)) => restore_for(votes, facts),
+        _ => None,
+    };
+    Error::NoMajority { of, needed, reachable, missing, is_disk_full, restore }
 }
 
 /// Returns the error for a ring change that the leader refused to begin.
@@ -166,6 +190,16 @@ fn to_blame(
     (!refusing.is_empty() && others < usize::from(votes.needed)).then_some(refusing)
 }
 
+/// Returns the step that restores the replicas which have refused because they are recovering.
+fn restore_for(votes: &MissingReplicas, facts: &impl NodeFacts) -> Option<String> {
+    let refusing = votes.missing.iter().filter(|(_, reason)| *reason == FailureReason::Recovering);
+    restore(&Vec::from_iter(refusing.map(|(node, _)| *node)), facts)
+}
+
+fn restore(recovering: &[NodeId], facts: &impl NodeFacts) -> Option<String> {
+    if recovering.is_empty() { None } else { facts.restore_remedy(recovering) }
+}
+
 fn has_full_disk(votes: &MissingReplicas) -> bool {
     votes.missing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly)
 }
@@ -187,7 +221,7 @@ fn missing(
         FailureReason::ReadOnly => DISK_FULL,
         FailureReason::Stopped if attempt == ReadOrWrite::Read => "its disk has failed",
         FailureReason::Stopped => FLUSH_FAILED,
-        FailureReason::Recovering => "recovering",
+        FailureReason::Recovering => RECOVERING,
         FailureReason::Refused => "refused",
     };
     let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason).into()));
@@ -198,3 +232,5 @@ fn missing(
 pub(crate) const FLUSH_FAILED: &str = "stopped, a write to its disk failed";
 /// The reason why a replica does not count, if no more is known than that it was silent until the deadline.
 pub(crate) const NO_ANSWER: &str = "no answer";
+/// The reason why a replica that may have lost data does not count.
+const RECOVERING: &str = "recovering";

@@ -7,6 +7,7 @@ use crate::api::summary::stage_name;
 use crate::api::{ChangeUnderWay, Error, NoLeaderReason};
 use crate::cluster::world::World;
 use crate::cluster::world::observation::ChangeKind;
+use crate::node::RestoreWait;
 use crate::protocol::agent::LeaderTask;
 use crate::protocol::ring_change::RingChange;
 use crate::ring::topology::Stage;
@@ -115,6 +116,35 @@ impl ChangeLog {
             _ => format!("{} cannot vote (voters: {named})", world.labels_of(&missing).join(", ")),
         };
         NoLeaderReason { why, remedy: self.remedy(world, &missing) }
+    }
+
+    /// Tells the operator how to get the `recovering` nodes restored, which `coordinator` has asked in vain.
+    pub fn restore_remedy(&self, world: &World, recovering: &[NodeId], coordinator: NodeId) -> String {
+        let answers = |id| world.is_responsive(id) && !world.are_partitioned(coordinator, id);
+        let health = |id| Some(world.process(id).filter(|_| answers(id))?.replica().condition());
+        let RestoreWait { mut nodes, can_remove } = RestoreWait::new(&world.topology, recovering, &health);
+        // A node whose log has failed cannot store what it is sent.
+        nodes.extend(world.labels_of(recovering.iter().filter(|id| world.log_error(**id).is_some())));
+
+        if nodes.is_empty() && !world.missing_voters().is_empty() {
+            return self.no_leader_reason(world).remedy;
+        }
+        if nodes.is_empty() {
+            let nodes = world.labels_of(recovering).join(" and ");
+            let heal = if world.faults().is_empty() { "" } else { "heal; " };
+            return format!("wait until the leader has restored {nodes} (at the prompt: {heal}advance 10s)");
+        }
+
+        let awaited: Vec<NodeId> = nodes.iter().filter_map(|label| world.find(label).ok()).collect();
+        let mut commands: Vec<String> = awaited.iter().map(|id| diagnose(world, *id, coordinator).1).collect();
+        // All partitioned nodes have the same remedy.
+        commands.dedup();
+        let mut steps = commands.join("; ");
+        if can_remove && awaited.iter().all(|id| world.is_down(*id)) {
+            let they_are = if nodes.len() == 1 { "it is" } else { "they are" };
+            steps += &format!(", or if {they_are} permanently lost: removenode {} --force", nodes.join(" "));
+        }
+        format!("bring back {}, which the restore waits for (at the prompt: {steps})", nodes.join(" and "))
     }
 
     /// Tells the operator how to get a leader, given the voters that are `missing`.

@@ -165,7 +165,12 @@ fn others() -> Vec<Error> {
         ClusterError::Forked.into(),
         LibraryError::too_many_conflicts(7).into(),
         ClusterError::ChangeAborted { label: "ann".to_owned() }.into(),
-        ClusterError::ReadTimeout { needed: 2, acks: Vec::new(), missing: vec![("ann".to_owned(), why().into())] }
-            .into(),
+        ClusterError::ReadTimeout {
+            needed: 2,
+            acks: Vec::new(),
+            missing: vec![("ann".to_owned(), why().into())],
+            restore: None,
+        }
+        .into(),
     ]
 }

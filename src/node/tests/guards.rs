@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::protocol::agent::AgentMessage;
+use crate::protocol::membership::DataHealth;
 use crate::protocol::message::Refusal;
+use crate::ring::topology::TopologyRecord;
 use crate::types::{ErrorCode, MAX_NODES};
 
 /// Long enough for gossip to report a death.
@@ -140,7 +142,7 @@ fn saved_mark_shows_rollback_at_opening() {
     let config = NodeConfig { witness, is_first: false, ..config };
     let (node, recovered) = Node::open(config, &net.now(), &mut TopologyCache::default()).unwrap();
     assert!(recovered.is_rolled_back);
-    assert_eq!(node.outage(), Some(NodeOutage::RolledBack));
+    assert!(matches!(node.outage(), Some(NodeOutage::RolledBack(_))));
 }
 
 #[test]
@@ -179,4 +181,24 @@ fn commit_reads_the_clock_after_the_disk() {
         now
     });
     assert!(at_reading > before);
+}
+
+#[test]
+fn restore_waits_for_donors_and_voters() {
+    let sound = Some(DataHealth::default());
+    let recovering = Some(DataHealth { recovering: true, ..DataHealth::default() });
+    let voteless = Some(DataHealth { recovering: true, lost_vote: true, ..DataHealth::default() });
+    let three_copies = Net::of(3, 1).node(1).replica().topology();
+    let one_copy = Topology::new(TopologyRecord { copies: 1, ..three_copies.record().clone() });
+    let wait = |topology: &Topology, health: [Option<DataHealth>; 3]| {
+        let wait = RestoreWait::new(topology, &[NodeId(1)], &|node| health[node.0 as usize - 1]);
+        (Vec::from_iter(wait.nodes.iter().map(|label| topology.find(label).unwrap().id.0)), wait.can_remove)
+    };
+
+    assert_eq!(wait(&three_copies, [recovering, recovering, sound]), (vec![], true));
+    assert_eq!(wait(&three_copies, [recovering, sound, None]), (vec![3], true));
+    assert_eq!(wait(&three_copies, [voteless, voteless, None]), (vec![3], false));
+    assert_eq!(wait(&one_copy, [recovering, sound, None]), (vec![], true));
+    assert_eq!(wait(&one_copy, [recovering, None, None]), (vec![2, 3], true));
+    assert_eq!(wait(&one_copy, [voteless, sound, None]), (vec![3], true));
 }

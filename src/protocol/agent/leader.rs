@@ -156,25 +156,10 @@ impl Agent {
         tasks.chain(voters).find(|task| !is_backing_off(task))
     }
 
-    /// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its
-    /// ranges has too few sound ones.
+    /// Like [`awaited_by`], as far as this node knows from gossip.
     pub fn awaited_by(&self, node: NodeId) -> Vec<NodeId> {
-        let topology = self.election.committed();
         let is_up = |node| self.membership.is_up(node);
-        if topology.record().members.iter().all(|member| is_up(member.id)) {
-            return Vec::new();
-        }
-
-        let mut is_short = false;
-        let mut down = BTreeSet::new();
-        for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
-            let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
-            let sound = fellows().filter(|&fellow| is_up(fellow) && !self.is_recovering(fellow)).count();
-            // It takes N - W + 1 sound replicas to meet every write quorum.
-            is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
-            down.extend(fellows().filter(|&fellow| !is_up(fellow)));
-        }
-        if is_short { down.into_iter().collect() } else { Vec::new() }
+        awaited_by(self.election.committed(), node, is_up, |node| self.is_recovering(node))
     }
 
     /// Returns true if, by the gossip, `node` has lost its vote.
@@ -351,6 +336,30 @@ impl Agent {
             LeaderTask::HandOff(node) | LeaderTask::Restore(node) => self.membership.self_report(node).incarnation,
         }
     }
+}
+
+/// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its ranges
+/// has too few sound ones.
+pub fn awaited_by(
+    topology: &Topology,
+    node: NodeId,
+    is_up: impl Fn(NodeId) -> bool,
+    is_recovering: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
+    if topology.record().members.iter().all(|member| is_up(member.id)) {
+        return Vec::new();
+    }
+
+    let mut is_short = false;
+    let mut down = BTreeSet::new();
+    for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
+        let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
+        let sound = fellows().filter(|&fellow| is_up(fellow) && !is_recovering(fellow)).count();
+        // It takes N - W + 1 sound replicas to meet every write quorum.
+        is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
+        down.extend(fellows().filter(|&fellow| !is_up(fellow)));
+    }
+    if is_short { down.into_iter().collect() } else { Vec::new() }
 }
 
 /// The time before a task that has ended is tried again: as long as an election may take.

@@ -258,6 +258,8 @@ mod tests {
         drop(node);
         assert_eq!(start(false).missing_voters(), [left].into());
         let node = start(true);
-        assert_eq!((&node.replica().topology().record().voters, node.outage()), (&vec![me], None));
+        assert_eq!(node.replica().topology().record().voters, [me]);
+        // It has its vote again, and waits for no other node.
+        assert!(matches!(node.outage(), Some(crate::node::NodeOutage::Recovering(wait)) if wait.nodes.is_empty()));
     }
 }

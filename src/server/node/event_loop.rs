@@ -163,7 +163,7 @@ impl NodeLoop {
 
     /// Tells the user when the node stops serving, and why, and when it serves again.
     fn print_outage(&mut self) {
-        let outage = self.node.outage();
+        let outage = self.outage();
         if outage != self.printed_outage {
             let line = outage.as_ref().map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
             (self.dir.settings.print)(&line);
@@ -432,6 +432,14 @@ impl NodeFacts for NodeLoop {
 
     fn is_alive(&self, node: NodeId) -> bool {
         self.node.agent().membership().is_up(node)
+    }
+
+    fn is_recovering(&self, node: NodeId) -> bool {
+        self.node.agent().is_recovering(node)
+    }
+
+    fn restore_remedy(&self, recovering: &[NodeId]) -> Option<String> {
+        Some(self.node.restore_wait(recovering).remedy())
     }
 }
 

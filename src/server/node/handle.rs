@@ -114,8 +114,10 @@ impl Service for NodeHandle {
         match outcome.await {
             Ok(result) => result,
             // Only a node that has crashed does not answer. Then the outcome is unknown.
-            Err(_) if is_read => Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
-            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() }),
+            Err(_) if is_read => {
+                Err(Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), restore: None })
+            }
+            Err(_) => Err(Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new(), restore: None }),
         }
     }
 

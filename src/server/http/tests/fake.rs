@@ -73,7 +73,13 @@ impl Service for Fake {
                 match key.bytes() {
                     b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
                     b"no quorum" => {
-                        return Err(Error::NoQuorum { is_write: true, needed: 2, reachable: 1, missing: Vec::new() });
+                        return Err(Error::NoQuorum {
+                            is_write: true,
+                            needed: 2,
+                            reachable: 1,
+                            missing: Vec::new(),
+                            restore: None,
+                        });
                     }
                     b"panic" => panic!("a bug of the node"),
                     _ => {}
@@ -94,7 +100,7 @@ impl Service for Fake {
                 (version, false)
             }
             KeyAction::Change(_) if key.bytes() == b"timeout" => {
-                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new() });
+                return Err(Error::WriteTimeout { needed: 2, acks, missing: Vec::new(), restore: None });
             }
             KeyAction::Change(change) => {
                 let mut held = self.held.lock().unwrap();

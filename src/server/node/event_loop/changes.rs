@@ -11,7 +11,7 @@ use super::NodeLoop;
 use crate::api::Error;
 use crate::api::error::outcome::{self, NodeFacts};
 use crate::node::{Rejection, admission};
-use crate::protocol::agent::{AgentEvent, ChangeId};
+use crate::protocol::agent::{AgentEvent, ChangeId, LeaderTask};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
 use crate::protocol::wire::PeerAddr;
 use crate::remote::is_node_address;
@@ -34,6 +34,8 @@ pub struct PendingChanges {
     running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
     /// The RPCs that wait for an election, or for the leader to finish a task of its own.
     pub queued: Vec<QueuedRpc>,
+    /// The last restore that this node has begun as the leader, and the node that it is for.
+    restore: Option<(ChangeId, NodeId)>,
 }
 
 /// An RPC that has not begun.
@@ -216,6 +218,7 @@ impl NodeLoop {
         if let AgentEvent::Committed(_) = event {
             self.update_membership();
         }
+        self.print_possible_loss(&event);
 
         for (change, (purpose, reply)) in std::mem::take(&mut self.changes.running) {
             if let Some(answer) = self.answer(&event, change, &purpose) {
@@ -223,6 +226,25 @@ impl NodeLoop {
             } else {
                 self.changes.running.insert(change, (purpose, reply));
             }
+        }
+    }
+
+    /// Tells the user of a restore that had too few intact replicas. Only the leader knows that.
+    fn print_possible_loss(&mut self, event: &AgentEvent) {
+        match (event, self.changes.restore) {
+            (&AgentEvent::ChangeBegun { change, task: LeaderTask::Restore(node) }, _) => {
+                self.changes.restore = Some((change, node));
+            }
+            (AgentEvent::ChangeEnded { change, ended: ChangeOutcome::Complete(moved) }, Some((restore, node)))
+                if *change == restore && moved.possible_loss =>
+            {
+                (self.dir.settings.print)(&format!(
+                    "note: {} is restored, but too few other replicas were intact: writes that none of them kept are \
+                     gone",
+                    self.name(node)
+                ));
+            }
+            _ => {}
         }
     }
 

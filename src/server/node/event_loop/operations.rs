@@ -48,7 +48,7 @@ impl NodeLoop {
         }
 
         let refusal = match self.operations.waiting.len() {
-            _ if self.is_stopping => Some(Error::NotServing { why: "it is shutting down" }),
+            _ if self.is_stopping => Some(NodeOutage::ShuttingDown.into()),
             _ if !self.is_member => Some(self.node.outage().unwrap_or(NodeOutage::Joining).into()),
             in_flight => (in_flight >= MAX_IN_FLIGHT).then_some(Error::Busy { in_flight }),
         };

@@ -32,6 +32,7 @@ impl NodeLoop {
         match view {
             StatusView::Status => json!({
                 "node": &*self.dir.label, "number": self.me().0, "address": address(self.me()), "state": self.state(),
+                "outage": self.outage().map(|outage| outage.diagnostic().without_code()),
                 "cluster": self.cluster(), "epoch": record.epoch.0, "copies": record.copies, "ring_change": stage,
                 "leader": agent.leader().map(|leader| self.name(leader)), "term": agent.election().term(),
                 "keys": stats.keys, "tombstones": stats.tombstones, "log_bytes": stats.log_bytes,
@@ -82,6 +83,8 @@ impl NodeLoop {
                 "down"
             } else if view.suspects.contains(&member.label) {
                 "suspect"
+            } else if self.is_recovering(member.id) {
+                "recovering"
             } else {
                 "up"
             };
@@ -94,7 +97,7 @@ impl NodeLoop {
 
     /// Returns the reason why the node serves no clients, if there is one.
     pub fn outage(&self) -> Option<NodeOutage> {
-        self.node.outage()
+        if self.is_stopping { Some(NodeOutage::ShuttingDown) } else { self.node.outage() }
     }
 
     /// Returns at most `limit` of this node's keys after `after`, and true if there are more.
@@ -102,12 +105,17 @@ impl NodeLoop {
         self.node.replica().store().list(&[TokenRange::ALL], after, limit, self.now().wall)
     }
 
+    /// Returns the node's state in one word. It follows from the outage, so that it agrees with `/healthz`.
     fn state(&self) -> &'static str {
-        match self.node.replica().store().failure() {
-            Some(StorageError::DiskFull { .. }) => "read-only",
-            Some(_) => "stopped",
-            None if !self.is_member => "joining",
-            None if self.node.replica().is_recovering() => "recovering",
+        match self.outage() {
+            Some(NodeOutage::Log(StorageError::DiskFull { .. })) => "read-only",
+            Some(NodeOutage::Log(_)) => "stopped",
+            Some(NodeOutage::Joining) => "joining",
+            Some(NodeOutage::Recovering(_) | NodeOutage::RolledBack(_)) => "recovering",
+            Some(NodeOutage::Removed) => "leaving",
+            Some(NodeOutage::ShuttingDown) => "stopping",
+            // A node serves while it hands over its keys.
+            None if self.topology().record().next_members().iter().all(|member| member.id != self.me()) => "leaving",
             None => "serving",
         }
     }

@@ -1,0 +1,106 @@
+//! What a node prints, `/healthz`, `/status` and `kvsim client` agree on whether the node serves.
+
+use std::fs;
+
+use super::world::{self, Client, Node, World, get, put};
+use crate::cli::{kvsim, text};
+
+/// Starts three nodes that hold `apple`, and kills them as a failure of the machine would.
+fn crashed_cluster(world: &mut World) -> Vec<Node> {
+    let nodes = world.cluster(3);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    for node in &nodes {
+        world.kill(*node);
+        // Only root can change the boot id. This marker records the same loss.
+        fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
+    }
+    nodes
+}
+
+fn ask(node: Node, path: &str) -> (u16, String) {
+    Client::new().ask(node, "GET", path, b"").unwrap_or_default()
+}
+
+/// Returns all that `kvsim client` prints for `commands`.
+fn client(node: Node, commands: &str) -> String {
+    let arguments = ["client", "--timeout", "10s", "--peers", &node.address(), "-c", commands];
+    let output = kvsim(&std::env::temp_dir()).args(arguments).output().unwrap();
+    text(&output.stdout) + &text(&output.stderr)
+}
+
+#[test]
+fn recovering_nodes_name_the_missing_node() {
+    let mut world = World::new();
+    let nodes = crashed_cluster(&mut world);
+    world.restart(nodes[0]);
+    world.says(nodes[0], &format!("start nodes {} and {}, which", nodes[1].port, nodes[2].port));
+    world.restart(nodes[1]);
+
+    let hint = format!("start node {}, which the restore waits for", nodes[2].port);
+    for node in &nodes[..2] {
+        assert!(world.says(*node, &hint).contains("not serving: KV-E203 the node may have lost writes"));
+        world.until("its health names it", || Some(ask(*node, "/healthz")).filter(|(_, why)| why.contains(&hint)));
+        assert_eq!(ask(*node, "/healthz").0, 503);
+        assert_eq!(world.page(*node, "status")["state"], "recovering");
+    }
+    for commands in ["get apple", "incr visits", "nodes"] {
+        world.until("the client names it", || client(nodes[0], commands).contains(&hint).then_some(()));
+    }
+    let members = client(nodes[0], "members");
+    assert!(members.contains(&format!("{} is running, but recovering", nodes[1].port)), "{members}");
+
+    world.start_again(nodes[2]);
+    for node in &nodes {
+        world.until("it is healthy", || world::is_ready(*node).then_some(()));
+        world.says(*node, "serving clients");
+        assert!(world.page(*node, "status")["outage"].is_null());
+    }
+    assert_eq!(get(nodes[0], "apple?consistency=all").as_deref(), Some("red"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn forced_removal_ends_recovery() {
+    for survivors in [2, 1] {
+        let mut world = World::new();
+        let nodes = crashed_cluster(&mut world);
+        nodes[..survivors].iter().for_each(|node| world.restart(*node));
+        let lost = Vec::from_iter(nodes[survivors..].iter().map(|node| node.port.to_string()));
+        let removal = format!("removenode {} --force", lost.join(" "));
+        world.says(nodes[0], &removal);
+        // It is refused until the nodes are declared dead.
+        world.until("they are removed", || {
+            client(nodes[0], &removal);
+            (world::page(nodes[0], "ring")?["members"].as_array()?.len() == survivors).then_some(())
+        });
+        world.until("it serves", || get(nodes[0], "apple").filter(|value| value == "red"));
+        world.until("it is healthy", || world::is_ready(nodes[0]).then_some(()));
+    }
+}
+
+#[test]
+fn restore_without_intact_replica_reports_possible_loss() {
+    let mut world = World::new();
+    let node = world.cluster(1)[0];
+    world.kill(node);
+    fs::write(world.directory(node.port).join(format!("{}/RECOVERING", node.port)), "").unwrap();
+    world.start_again(node);
+    world.says(node, "writes that none of them kept are gone");
+}
+
+/// A write that waits for a paused replica keeps the node from ending.
+#[test]
+fn stopping_node_is_unhealthy() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    let [stopping, paused] = [nodes[0], nodes[1]];
+    world.signal(paused, "STOP");
+    std::thread::spawn(move || put(stopping, "apple?timeout=60s", "red"));
+    world.until("the write has begun", || (world::page(stopping, "status")?["keys"] == 1).then_some(()));
+
+    world.terminate(stopping);
+    world.says(stopping, "not serving: KV-E203 the node is shutting down");
+    let (status, reason) = ask(stopping, "/healthz");
+    assert!(status == 503 && reason.contains("shutting down"), "{status} {reason}");
+    assert_eq!(world.page(stopping, "status")["state"], "stopping");
+}
