@@ -3,6 +3,8 @@
 //! Every member holds every key, and every write goes through Raft to a majority. A read at level one is
 //! *serializable*: the node answers from its own copy. A read at quorum is *linearizable*.
 //!
+//! A key with a TTL gets a lease of its own. Leases count whole seconds.
+//!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
 use std::io;
@@ -32,9 +34,6 @@ impl Engine for Etcd {
         if ![Level::One, Level::Quorum].contains(&request.level) {
             let message = format!("etcd has no consistency level {}", request.level.name());
             return Err(unsupported(message, "use quorum, or one for a serializable read"));
-        }
-        if request.ttl.is_some() {
-            return Err(unsupported("etcd expires keys by leases, which kvsim does not use", "omit --ttl"));
         }
         Ok(())
     }
@@ -137,8 +136,36 @@ impl EtcdClient {
         Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
     }
 
+    /// Carries out a request. A value that it writes is attached to `lease`.
+    fn run(&mut self, request: &Request, lease: &Json) -> Result<Answer, Error> {
+        let key = encoded(request.key.bytes());
+        let is_serializable = !request.is_write() && request.level == Level::One;
+        let put = |value: &[u8]| json!({ "key": key, "value": encoded(value), "lease": lease });
+        let (path, body) = match request.action {
+            KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
+            KeyAction::Change(change) => return self.change(request, change, lease),
+            KeyAction::Transaction(_) => return Err(no_transactions()),
+            KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
+            KeyAction::Put(value) if request.only_if_absent => {
+                let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });
+                ("kv/txn", json!({ "compare": [is_absent], "success": [{ "request_put": put(value) }] }))
+            }
+            KeyAction::Put(value) => ("kv/put", put(value)),
+        };
+
+        let (reply, answer) = self.send(request, path, &body, request.is_write())?;
+        let (value, version) = found_in(&reply).unzip();
+        Ok(Answer {
+            value,
+            version,
+            existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
+            needed: if is_serializable { 1 } else { answer.needed },
+            ..answer
+        })
+    }
+
     /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.
-    fn change(&mut self, request: &Request, change: &KeyChange) -> Result<Answer, Error> {
+    fn change(&mut self, request: &Request, change: &KeyChange, lease: &Json) -> Result<Answer, Error> {
         let key = encoded(request.key.bytes());
         for _ in 0..MAX_ATTEMPTS {
             let (read, _) = self.send(request, "kv/range", &json!({ "key": key }), false)?;
@@ -152,7 +179,9 @@ impl EtcdClient {
             let keeps_lease = old.is_some() && matches!(change, KeyChange::Increment(_));
             let write = match &value {
                 Some(value) => {
-                    json!({ "request_put": { "key": key, "value": encoded(value), "ignore_lease": keeps_lease } })
+                    let put =
+                        json!({ "key": key, "value": encoded(value), "lease": lease, "ignore_lease": keeps_lease });
+                    json!({ "request_put": put })
                 }
                 None => json!({ "request_delete_range": { "key": key } }),
             };
@@ -179,30 +208,22 @@ fn version_of(revision: &Json) -> Version {
 
 impl Client for EtcdClient {
     fn call(&mut self, request: &Request) -> Result<Answer, Error> {
-        let key = encoded(request.key.bytes());
-        let is_serializable = !request.is_write() && request.level == Level::One;
-        let (path, body) = match request.action {
-            KeyAction::Get => ("kv/range", json!({ "key": key, "serializable": is_serializable })),
-            KeyAction::Change(change) => return self.change(request, change),
-            KeyAction::Transaction(_) => return Err(no_transactions()),
-            KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
-            KeyAction::Put(value) if request.only_if_absent => {
-                let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });
-                let put = json!({ "request_put": { "key": key, "value": encoded(value) } });
-                ("kv/txn", json!({ "compare": [is_absent], "success": [put] }))
-            }
-            KeyAction::Put(value) => ("kv/put", json!({ "key": key, "value": encoded(value) })),
-        };
+        let Some(ttl) = request.ttl else { return self.run(request, &json!(NO_LEASE)) };
+        // Rounded up, because a lock must not expire early.
+        let seconds = ttl.0.div_ceil(Time::SECOND.0).to_string();
+        let (lease, _) = self.send(request, "lease/grant", &json!({ "TTL": seconds }), false)?;
+        let result = self.run(request, &lease["ID"]);
 
-        let (reply, answer) = self.send(request, path, &body, request.is_write())?;
-        let (value, version) = found_in(&reply).unzip();
-        Ok(Answer {
-            value,
-            version,
-            existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
-            needed: if is_serializable { 1 } else { answer.needed },
-            ..answer
-        })
+        // Revoking deletes the lease's key, so it must be certain that nothing was written.
+        let is_unused = match &result {
+            Ok(answer) => request.only_if_absent && answer.existed,
+            Err(error) => !error.is_indeterminate(),
+        };
+        if is_unused {
+            // If this fails, the lease still ends with its TTL.
+            let _ = self.send(request, "lease/revoke", &json!({ "ID": lease["ID"] }), false);
+        }
+        result
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
@@ -343,6 +364,7 @@ fn items(field: &Json) -> &[Json] {
 
 /// The most times that a change starts over, while other clients write its key.
 const MAX_ATTEMPTS: usize = 100;
+const NO_LEASE: &str = "0";
 const LOGIN: &str = "auth/authenticate";
 const INVALID_ARGUMENT: u64 = 3;
 const PERMISSION_DENIED: u64 = 7;

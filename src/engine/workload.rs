@@ -46,7 +46,7 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
     if let KeyAction::Put(value) = request.action
         && answer.existed
     {
-        let read = Request { action: &KeyAction::Get, only_if_absent: false, via: None, ..*request };
+        let read = Request { action: &KeyAction::Get, only_if_absent: false, via: None, ttl: None, ..*request };
         // A load that was stopped can be repeated, because the same value is no conflict.
         if !client.call(&read).is_ok_and(|found| found.value.as_ref() == Some(value)) {
             let message = format!("the key '{}' has a value already", escape::abbreviated(request.key.bytes()));

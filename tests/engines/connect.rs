@@ -43,6 +43,20 @@ fn keeps_its_keys(server: &Server) {
 }
 
 #[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_expires_keys_by_leases() {
+    let server = Server::etcd("etcd", "http", "");
+    let run = server.run("put a 1 --ttl 1s; put b 1 --ttl 1s --if-absent; put kept 1; put kept 2 --ttl 1h --if-absent");
+    assert_eq!(run.codes(), ["KV-E139"]);
+    assert!(eventually(|| server.count() == 1));
+
+    // The refused put has left no lease behind.
+    let url = server.url.replace("etcd://", "http://") + "/v3/lease/leases";
+    let leases = || ureq::post(&url).send("{}").unwrap().into_body().read_to_string().unwrap();
+    assert!(eventually(|| !leases().contains("\"ID\"")), "{}", leases());
+}
+
+#[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn own_keys_are_removed_after_kill_9() {
     let server = Server::redis();
