@@ -279,6 +279,11 @@ impl Entry {
         let expired = self.expires.is_some_and(|at| at <= now);
         if expired { None } else { self.value.as_ref() }
     }
+
+    /// Returns the time that the value has left at `now`, if it is visible and has a TTL.
+    pub(crate) fn ttl(&self, now: Time) -> Option<Time> {
+        self.visible(now).and(self.expires).map(|at| at.since(now))
+    }
 }
 
 /// Bytes that are serialized as one string. serde's default for `[u8]` is a much slower sequence of numbers.

@@ -25,6 +25,7 @@ fn simulated_cluster_conforms() {
     assert_changes_keys(&mut cluster);
     assert_runs_transactions(&mut cluster);
     assert_increment_keeps_ttl(&mut cluster);
+    assert_dump_keeps_ttl(&mut cluster);
 }
 
 #[cfg(unix)]
@@ -44,6 +45,7 @@ fn live_nodes_conform() {
     assert_changes_keys(&mut client);
     assert_runs_transactions(&mut client);
     assert_increment_keeps_ttl(&mut client);
+    assert_dump_keeps_ttl(&mut client);
 }
 
 /// Runs the prompt's data commands, and compares the start of each answer. The rest names nodes and times.
@@ -147,6 +149,21 @@ fn assert_increment_keeps_ttl(backend: &mut impl Backend) {
     }
     let after = backend.call(get()).unwrap().into_read();
     assert_eq!((&*after.value.unwrap(), after.expires), (&b"3"[..], Some(before.expires.unwrap())));
+}
+
+/// Overwrites a key with a TTL and one without, and loads a dump of them.
+fn assert_dump_keeps_ttl(backend: &mut impl Backend) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys.tsv");
+    let (dump, load) = (format!("dump '{}'", file.display()), format!("load '{}'", file.display()));
+    for line in ["put lease 1 --ttl 1h", "put kept 1", &dump, "put lease 2", "put kept 2 --ttl 1h", &load] {
+        run(backend, line).unwrap();
+    }
+    let mut ttl = |key: &[u8]| {
+        backend.read_with_ttl(KeyRequest::new(key, KeyAction::Get, &RequestOptions::default()).unwrap()).unwrap().ttl
+    };
+    assert!((1..=3_600_000_000).contains(&ttl(b"lease").unwrap().0));
+    assert_eq!(ttl(b"kept"), None);
 }
 
 /// Checks that a command works if the backend offers what it needs, and is refused with E147 otherwise.

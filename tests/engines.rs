@@ -8,6 +8,7 @@
 
 mod cleanup;
 mod connect;
+mod dump;
 mod failover;
 
 use std::path::Path;

@@ -6,8 +6,8 @@ use super::error::Error;
 use super::open_transactions::OpenTransactions;
 use super::report::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Explanation, Fault, FaultReport, HealReport, HealScope,
-    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReplicaCopy, RingPlan,
-    RingReport, StatsReport, StatusReport,
+    LeaderReport, MembersReport, MetricsView, NodeReport, OpReport, Placement, PowerLossReport, ReadReport,
+    ReplicaCopy, RingPlan, RingReport, StatsReport, StatusReport,
 };
 use super::request::{AdminCommand, AdminResult, KeyRequest};
 use crate::types::{Levels, MAX_VALUE_CAP, Time};
@@ -22,7 +22,7 @@ pub trait Backend {
     type Pending;
 
     /// Starts a get, a put, a delete, a change or a transaction. A backend that cannot run one of the last two atomically
-    /// fails with E147.
+    /// fails with E147. So does one that cannot expire a value, for a put with a TTL.
     ///
     /// # Errors
     /// Any error of the request may come here or from `poll`. [`Error::is_indeterminate`] tells whether it may have
@@ -46,6 +46,11 @@ pub trait Backend {
     fn call(&mut self, request: KeyRequest) -> Result<OpReport, Error> {
         let mut pending = self.start(request)?;
         self.wait_for(&mut pending)
+    }
+
+    /// Carries out a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another request.
+    fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
+        Ok(self.call(get)?.into_read())
     }
 
     /// Waits for the reply to a request that has been started.

@@ -113,6 +113,9 @@ pub struct ReadReport {
     pub version: Option<Version>,
     /// The expiry time of that version. It is by the clock of the nodes.
     pub expires: Option<Time>,
+    /// The time that the value has left, by the coordinator's clock. A real engine tells it only to
+    /// [`read_with_ttl`](super::Backend::read_with_ttl).
+    pub ttl: Option<Time>,
     /// The replicas that read repair updated before the answer.
     pub repaired: Vec<String>,
     /// The write that a stale read missed. Only a simulated cluster knows it.

@@ -259,6 +259,7 @@ impl Cluster {
             needed: usize::from(answer.planned.needed),
             version: entry.and_then(Entry::written_at),
             expires: entry.and_then(|entry| entry.expires),
+            ttl: entry.and_then(|entry| entry.ttl(self.world.now_at(node))),
             repaired: self.world.labels_of(repaired.as_slice()),
             missed,
             lost: loss_reports(&self.world, lost.iter()),

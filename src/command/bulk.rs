@@ -1,9 +1,12 @@
 //! Commands on many keys: `fill N`, and `load FILE` and `dump FILE` for a file with one `key<TAB>value` a line.
 //!
-//! The value is everything after the first tab, byte for byte. A line ends with `\n`. Times to live are not stored.
+//! The value is everything after the first tab, byte for byte. A line ends with `\n`.
 //!
 //! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is written as
 //! `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab, because no key is empty.
+//!
+//! A key with a TTL is quoted too, and followed by the time that it has left: `<TAB>ttl=90s`. A plain line has no room
+//! for that, because a further column is part of its value.
 //!
 //! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
 //! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes `EXACT` before
@@ -17,15 +20,19 @@ use std::path::Path;
 
 use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
-use super::numbers::counted;
+use super::numbers::{counted, duration_literal};
 use super::response::{LoadProgress, Milestone, ProgressFn, Response};
-use super::{escape, files};
+use super::{escape, files, units};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 use crate::types::{Key, Time};
 
 /// The first line of a file from which `load` leaves nothing out.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
+/// The text in front of a TTL.
+const TTL_FIELD: &str = "\tttl=";
+/// The length of the longest TTL that `dump` writes: 100 years in microseconds, with the unit.
+const MAX_TTL_LEN: usize = 18;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARK: &[u8] = b"\xff\xfe";
 /// The number of lines between two reports of a `load`.
@@ -98,13 +105,15 @@ pub(super) fn load(
             break Ok(false);
         }
         match file.next_pair() {
-            Ok(Some((key, value))) => puts.put(backend, &key, &value, options).map_err(refused)?,
+            Ok(Some(Pair { key, value, ttl })) => {
+                puts.put(backend, &key, &value, &RequestOptions { ttl, ..options.clone() }).map_err(refused)?;
+            }
             Ok(None) => break Ok(true),
             Err(problem) => break Err(problem),
         }
         if puts.acknowledged >= next_report {
             next_report += LINES_PER_REPORT;
-            progress(Milestone::Loaded(file.progress(puts.acknowledged, puts.took)))?;
+            progress(Milestone::Loaded(file.progress(&puts)))?;
         }
     };
 
@@ -113,7 +122,7 @@ pub(super) fn load(
     if is_done.map_err(|problem| failure(problem, keys))? {
         // Otherwise a session that ends here would leave the last keys on a quorum only.
         backend.finish_writes();
-        Ok(LoadProgress { done: true, ..file.progress(keys, puts.took) })
+        Ok(LoadProgress { done: true, ..file.progress(&puts) })
     } else {
         Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(keys)) })
     }
@@ -175,13 +184,24 @@ impl PairReader {
         parse_line(text, self.max_value).map(Some).map_err(malformed)
     }
 
-    fn progress(&self, keys: u64, took: Time) -> LoadProgress {
-        LoadProgress { keys, bytes: self.bytes, is_cleaned: self.is_cleaned, done: false, took }
+    fn progress(&self, puts: &PutWindow<impl Backend>) -> LoadProgress {
+        LoadProgress {
+            keys: puts.acknowledged,
+            ttls: puts.ttls,
+            bytes: self.bytes,
+            is_cleaned: self.is_cleaned,
+            done: false,
+            took: puts.took,
+        }
     }
 }
 
-/// A key and its value.
-type Pair = (Vec<u8>, Vec<u8>);
+/// A key and its value, with the time that it has left.
+struct Pair {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    ttl: Option<Time>,
+}
 
 fn unreadable(error: &io::Error) -> FileProblem {
     (error.to_string(), "check the name and the permissions")
@@ -198,32 +218,43 @@ fn open(path: &Path) -> io::Result<(BufReader<File>, u64)> {
     Ok((BufReader::new(file), metadata.len()))
 }
 
-/// Returns the length of the longest line: a quoted one with each byte written `\xHH`, and the marks of Windows.
+/// Returns the length of the longest line: a quoted one with each byte written `\xHH`, a TTL, and the marks of Windows.
 pub const fn max_line(max_value: usize) -> usize {
-    BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len()
+    BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len() + TTL_FIELD.len() + MAX_TTL_LEN
 }
 
 /// Returns the key and the value of a line, or what is wrong with the line.
 fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
-    if let Some(pair) = parse_quoted(line) {
-        return Ok(pair);
+    if let Some((key, rest)) = quoted_field(line)
+        && let Some((value, rest)) = quoted_field(rest)
+    {
+        return Ok(Pair { key, value, ttl: parse_ttl(rest)? });
     }
     if line.len() > Key::MAX_LEN + 1 + max_value {
         return Err("is longer than the largest key and value");
     }
     let mut parts = line.splitn(2, |byte| *byte == b'\t').map(<[u8]>::to_vec);
     match (parts.next(), parts.next()) {
-        (Some(key), Some(value)) => Ok((key, value)),
+        (Some(key), Some(value)) => Ok(Pair { key, value, ttl: None }),
         _ => Err("has no tab between key and value"),
     }
 }
 
-/// Returns the key and the value of a line in the quoted form, or `None` for any other line.
-pub fn parse_quoted(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (key, rest) = escape::unquote(b'"', line.strip_prefix(b"\t\"")?)?;
-    let (value, rest) = escape::unquote(b'"', rest.strip_prefix(b"\t\"")?)?;
-    rest.trim_ascii().is_empty().then_some((key, value))
+/// Returns the first field of a line in the quoted form, and the bytes after it. Returns `None` for any other line.
+pub fn quoted_field(line: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    escape::unquote(b'"', line.strip_prefix(b"\t\"")?)
+}
+
+/// Returns the TTL in the text after a quoted value, if it has one.
+fn parse_ttl(rest: &[u8]) -> Result<Option<Time>, &'static str> {
+    let rest = rest.trim_ascii_end();
+    if rest.is_empty() {
+        return Ok(None);
+    }
+    let text = str::from_utf8(rest).ok().and_then(|rest| rest.strip_prefix(TTL_FIELD));
+    let ttl = text.and_then(units::duration).filter(|ttl| *ttl > Time(0));
+    ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
 }
 
 /// Writes every key to a new file.
@@ -255,6 +286,7 @@ pub(super) fn dump(
 
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
     let mut keys = 0;
+    let mut ttls = 0;
     let mut bytes = 0;
     let all = found.len() as u64;
     for (number, key) in (1_u64..).zip(found) {
@@ -265,15 +297,17 @@ pub(super) fn dump(
             progress(Milestone::Dumped(number, all))?;
         }
 
+        let read = backend.read_with_ttl(KeyRequest::new(&key, KeyAction::Get, options)?)?;
         // The key may have expired or been deleted since the scan.
-        let Some(value) = get(backend, &key, options)?.value else { continue };
-        let line = format_line(&key, &value);
+        let Some(value) = read.value else { continue };
+        let line = format_line(&key, &value, read.ttl);
         // Otherwise `load` would take these bytes for the marks of Windows.
         if keys == 0 && has_windows_marks(&line) {
             file.write_all(EXACT).map_err(unwritable)?;
         }
         file.write_all(&line).map_err(unwritable)?;
         keys += 1;
+        ttls += u64::from(read.ttl.is_some());
         bytes += line.len() as u64;
     }
 
@@ -285,7 +319,7 @@ pub(super) fn dump(
         CommandError::file(&name, &error.to_string(), "a power loss may remove the file", "check the disk")
     };
     files::sync_name(path).map_err(unsynced)?;
-    Ok(Response::Dumped { keys, bytes, notes: skipped_note(&skipped) })
+    Ok(Response::Dumped { keys, ttls, bytes, notes: skipped_note(&skipped) })
 }
 
 /// Reads every key as [`dump`] does, but writes no file.
@@ -331,9 +365,12 @@ pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptio
 }
 
 /// Returns the line for a key and its value. It is quoted only if it has to be.
-fn format_line(key: &[u8], value: &[u8]) -> Vec<u8> {
-    if key.contains(&b'\t') || key.contains(&b'\n') || value.contains(&b'\n') {
-        format!("\t{}\t{}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
+fn format_line(key: &[u8], value: &[u8], ttl: Option<Time>) -> Vec<u8> {
+    if ttl.is_some() || key.contains(&b'\t') || key.contains(&b'\n') || value.contains(&b'\n') {
+        // A real engine may have a longer TTL than `load` takes.
+        let field = |ttl: Time| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
+        let ttl = ttl.map(field).unwrap_or_default();
+        format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
     } else {
         [key, b"\t", value, b"\n"].concat()
     }
@@ -346,3 +383,6 @@ fn has_windows_marks(first_line: &[u8]) -> bool {
 fn shown_name(path: &Path) -> String {
     escape::abbreviated(path.as_os_str().as_encoded_bytes())
 }
+
+#[cfg(test)]
+mod tests;

@@ -119,7 +119,7 @@ pub enum Response {
     /// `history`: numbered lines, oldest first. Empty without a terminal.
     History(Vec<(usize, String)>),
     /// `dump`. The notes name the nodes that were not asked.
-    Dumped { keys: u64, bytes: u64, notes: Vec<String> },
+    Dumped { keys: u64, ttls: u64, bytes: u64, notes: Vec<String> },
     /// `demo` and `lesson`: lines to show as they are
     Demonstrated(Vec<String>),
     /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
@@ -180,6 +180,8 @@ pub struct KeyResult<T> {
 pub struct LoadProgress {
     /// The number of lines that are acknowledged, from the start of the file.
     pub keys: u64,
+    /// The number of those lines that have a TTL.
+    pub ttls: u64,
     /// The bytes read so far, and the size of the file (0 if unknown).
     pub bytes: (u64, u64),
     /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.

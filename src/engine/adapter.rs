@@ -83,9 +83,16 @@ pub struct Request<'a> {
     pub ttl: Option<Time>,
     /// True for a put that must change nothing if the key has a value.
     pub only_if_absent: bool,
+    /// True for a get that must report the value's TTL.
+    pub reads_ttl: bool,
 }
 
-impl Request<'_> {
+impl<'a> Request<'a> {
+    /// Returns a request without options.
+    pub fn new(key: &'a Key, action: &'a KeyAction, level: Level) -> Request<'a> {
+        Request { key, action, level, via: None, ttl: None, only_if_absent: false, reads_ttl: false }
+    }
+
     pub fn is_write(&self) -> bool {
         !matches!(self.action, KeyAction::Get)
     }
@@ -98,6 +105,8 @@ pub struct Answer {
     pub value: Option<Value>,
     /// The version of that value, if the store has versions that a condition can name.
     pub version: Option<Version>,
+    /// The time that the value has left, for a get that `reads_ttl`.
+    pub ttl: Option<Time>,
     /// True if a delete, or a put `only_if_absent`, has found a value.
     pub existed: bool,
     /// The replicas of the key.

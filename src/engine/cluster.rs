@@ -16,7 +16,8 @@ use super::{EngineKind, EngineUrl};
 use crate::api::workload::Workload;
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, RequestOptions, Scanned,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, ReadReport, RequestOptions,
+    Scanned,
 };
 use crate::history::{HistoryRecorder, RecordedHistory};
 use crate::ring::{Member, Ring};
@@ -226,7 +227,7 @@ impl EngineCluster {
         let key = &Key::new("any")?;
         for (action, level) in [(&KeyAction::Get, read), (&KeyAction::Delete, write)] {
             if let Some(level) = level {
-                self.engine.check(&Request { key, action, level, via: None, ttl: None, only_if_absent: false })?;
+                self.engine.check(&Request::new(key, action, level))?;
             }
         }
         Ok(())
@@ -566,10 +567,7 @@ impl EngineCluster {
                 return Err(error(ErrorCode::Unavailable, "stopped: some keys are deleted", "repeat the command"));
             }
             let (key, action) = (&Key::new(key)?, &KeyAction::Delete);
-            workload::call(
-                &mut *self.client,
-                &Request { key, action, level, via: None, ttl: None, only_if_absent: false },
-            )?;
+            workload::call(&mut *self.client, &Request::new(key, action, level))?;
         }
         Ok(keys.len() as u64)
     }
@@ -595,17 +593,13 @@ impl EngineCluster {
     pub fn history(&self) -> RecordedHistory {
         self.history.recorder().history()
     }
-}
 
-/// It blocks in `start`.
-impl Backend for EngineCluster {
-    type Pending = Option<OpReport>;
-
-    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
-        Ok(&mut self.transactions)
-    }
-
-    fn start(&mut self, KeyRequest { mut key, action, options }: KeyRequest) -> Result<Self::Pending, Error> {
+    /// Carries out a request of the prompt, and records it.
+    fn send(
+        &mut self,
+        KeyRequest { mut key, action, options }: KeyRequest,
+        reads_ttl: bool,
+    ) -> Result<OpReport, Error> {
         let endpoints = self.access.endpoints();
         let named = |label: String| {
             let known = || endpoints.iter().map(|node| node.name.clone()).collect();
@@ -628,9 +622,27 @@ impl Backend for EngineCluster {
             via: options.via.map(named).transpose()?,
             ttl: options.ttl,
             only_if_absent: self.put_mode == PutMode::KeepExisting && self.local.is_none(),
+            reads_ttl,
         };
         self.engine.check(&request)?;
-        self.history.call(&mut *self.client, &request).map(Some)
+        self.history.call(&mut *self.client, &request)
+    }
+}
+
+/// It blocks in `start`.
+impl Backend for EngineCluster {
+    type Pending = Option<OpReport>;
+
+    fn open_transactions(&mut self) -> Result<&mut OpenTransactions, Error> {
+        Ok(&mut self.transactions)
+    }
+
+    fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+        self.send(request, false).map(Some)
+    }
+
+    fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
+        Ok(self.send(get, true)?.into_read())
     }
 
     fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<OpReport, Error>> {

@@ -155,13 +155,29 @@ impl EtcdClient {
 
         let (reply, answer) = self.send(request, path, &body, request.is_write())?;
         let (value, version) = found_in(&reply).unzip();
-        Ok(Answer {
+        let answer = Answer {
             value,
             version,
             existed: if request.only_if_absent { reply["succeeded"] != true } else { number(&reply["deleted"]) > 0 },
             needed: if is_serializable { 1 } else { answer.needed },
             ..answer
-        })
+        };
+        match reply["kvs"][0]["lease"].as_str() {
+            Some(lease) if request.reads_ttl && lease != NO_LEASE => self.with_ttl(request, lease, answer),
+            _ => Ok(answer),
+        }
+    }
+
+    /// Adds the time that the value's `lease` has left to the answer of a get.
+    fn with_ttl(&mut self, request: &Request, lease: &str, answer: Answer) -> Result<Answer, Error> {
+        let (reply, _) = self.send(request, "lease/timetolive", &json!({ "ID": lease }), false)?;
+        // The lease has ended since the get, and the value with it.
+        if reply["TTL"].as_str().is_some_and(|seconds| seconds.starts_with('-')) {
+            return Ok(Answer { value: None, version: None, ..answer });
+        }
+        // etcd drops the fraction of a second.
+        let seconds = number(&reply["TTL"]).saturating_add(1);
+        Ok(Answer { ttl: Some(Time(seconds.saturating_mul(Time::SECOND.0))), ..answer })
     }
 
     /// Reads a key, and writes what follows from it if its revision is still the same. Otherwise it starts over.

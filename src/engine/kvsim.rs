@@ -105,6 +105,7 @@ impl Client for KvsimClient {
             acks: labels_in(response.header("kvsim-acks")),
             needed: response.header("kvsim-needed").parse().unwrap_or_default(),
             version: parse_version(response.header("etag")),
+            ttl: response.ttl(),
             value,
         })
     }

@@ -11,7 +11,7 @@ use crate::api::{ClientsOptions, ClientsReport, Error, ErrorCode, KeyAction, Loa
 use crate::history::HistoryRecorder;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
-use crate::types::{Key, Levels, Time, Version, escape};
+use crate::types::{Key, Levels, Time, Value, Version, escape};
 
 /// A history that several threads add to, and the clock of its times.
 pub struct SharedHistory {
@@ -46,15 +46,10 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
     if let KeyAction::Put(value) = request.action
         && answer.existed
     {
-        let read = Request { action: &KeyAction::Get, only_if_absent: false, via: None, ttl: None, ..*request };
-        // A load that was stopped can be repeated, because the same value is no conflict.
-        if !client.call(&read).is_ok_and(|found| found.value.as_ref() == Some(value)) {
-            let message = format!("the key '{}' has a value already", escape::abbreviated(request.key.bytes()));
-            return Err(error(ErrorCode::KeyExists, message, "add --overwrite to replace such values"));
-        }
+        check_same(client, request, value)?;
     }
 
-    let Answer { value, version, existed, replicas, acks, needed } = answer;
+    let Answer { value, version, ttl, existed, replicas, acks, needed } = answer;
     Ok(if request.is_write() {
         OpReport::Written(WriteReport {
             replicas,
@@ -67,8 +62,24 @@ pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Erro
         })
     } else {
         let key = request.key.bytes().to_vec();
-        OpReport::Read(ReadReport { key, value, version, replicas, acks, needed, took, ..ReadReport::default() })
+        OpReport::Read(ReadReport { key, value, version, ttl, replicas, acks, needed, took, ..ReadReport::default() })
     })
+}
+
+/// Returns E138, unless the key that has refused a `put` has its `value` already, and a TTL exactly if the put has one.
+///
+/// That is no conflict, so a load that was stopped can be repeated.
+fn check_same(client: &mut dyn Client, put: &Request, value: &Value) -> Result<(), Error> {
+    let read = Request { reads_ttl: true, ..Request::new(put.key, &KeyAction::Get, put.level) };
+    let same = client.call(&read).ok().filter(|found| found.value.as_ref() == Some(value));
+    let conflict = match same.map(|found| found.ttl.is_some()) {
+        Some(has_ttl) if has_ttl == put.ttl.is_some() => return Ok(()),
+        Some(true) => "this value already, but with a TTL",
+        Some(false) => "this value already, but without a TTL",
+        None => "a value already",
+    };
+    let message = format!("the key '{}' has {conflict}", escape::abbreviated(put.key.bytes()));
+    Err(error(ErrorCode::KeyExists, message, "add --overwrite to replace such values"))
 }
 
 /// The settings of one run of clients.
@@ -215,12 +226,9 @@ impl SharedRun {
         let ClientsPlan { history, options, levels, prefix, .. } = &self.plan;
         let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
-        let result = Key::new(prefix.clone() + &key).map_err(Error::from).and_then(|key| {
-            history.call(
-                client,
-                &Request { key: &key, action: &action, level, via: None, ttl: None, only_if_absent: false },
-            )
-        });
+        let result = Key::new(prefix.clone() + &key)
+            .map_err(Error::from)
+            .and_then(|key| history.call(client, &Request::new(&key, &action, level)));
 
         let next = self.with_workload(|workload, now, rng| workload.on_answer(request, result.as_ref(), now, rng));
         // Errors that come at once would fill the history of a closed loop, and take the cores from the nodes.

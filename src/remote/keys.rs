@@ -83,6 +83,11 @@ impl NodeResponse {
         if self.is_success() { Ok(self) } else { Err(self.error()) }
     }
 
+    /// Returns the time that the value in the response to a get has left, if it has a TTL.
+    pub fn ttl(&self) -> Option<Time> {
+        self.header("kvsim-ttl-us").parse().ok().map(Time)
+    }
+
     /// Returns the value and the version in the response to a get.
     pub fn found(&self) -> Result<Found, Error> {
         // A 404 with an error code is a failure. Without one it means that the key has no value.
@@ -104,11 +109,12 @@ impl LiveClient {
         let (node, response) = self.send(key, &request, options, self.config.timeout)?;
         let (value, version) = response.found()?.unzip();
         let expires = response.header("kvsim-expires-us").parse().ok().map(Time);
+        let ttl = response.ttl();
 
         let (replicas, acks, needed) = self.quorum_info(key, &node, &response);
         let took = self.http.now().since(started);
         let key = key.bytes().to_vec();
-        Ok(ReadReport { key, version, value, expires, replicas, acks, needed, took, ..ReadReport::default() })
+        Ok(ReadReport { key, version, value, expires, ttl, replicas, acks, needed, took, ..ReadReport::default() })
     }
 
     /// Puts a value, or deletes the key if there is none.

@@ -8,7 +8,7 @@ use crate::api::backend::unsupported;
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
 use crate::command::grammar::{FaultCommand, HelpSubject, TransactionCommand};
 use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
-use crate::engine::{EngineCluster, PutMode};
+use crate::engine::{EngineCluster, EngineKind, PutMode};
 use crate::types::Time;
 
 /// Executes the command called `name`.
@@ -116,6 +116,10 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
     cluster.put_mode = PutMode::Plain;
     match response? {
         Response::Filled { keys, took, .. } => Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() }),
+        Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {
+            output.note("etcd keeps a TTL as a lease: it is rounded up to whole seconds, and an election extends it");
+            Ok(Response::Loaded(load))
+        }
         response => Ok(response),
     }
 }

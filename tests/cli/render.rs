@@ -60,6 +60,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         needed: 2,
         version: value.map(|_| version()),
         expires: None,
+        ttl: None,
         repaired: Vec::new(),
         missed: None,
         lost: Vec::new(),
@@ -259,6 +260,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "load",
             Response::Loaded(LoadProgress {
                 keys: 5_000,
+                ttls: 0,
                 bytes: (204_800, 204_800),
                 is_cleaned: false,
                 done: true,
@@ -377,6 +379,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
             "load",
             Response::Loaded(LoadProgress {
                 keys: 5,
+                ttls: 0,
                 bytes: (20, 20),
                 is_cleaned: true,
                 done: true,

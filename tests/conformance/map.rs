@@ -12,6 +12,9 @@ impl Backend for MapBackend {
     type Pending = Option<OpReport>;
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
+        if request.options.ttl.is_some() {
+            return Err(Error::Unsupported { what: "a TTL", on: "a map", instead: "omit it" });
+        }
         let key = request.key.bytes().to_vec();
         Ok(Some(match request.action {
             KeyAction::Get => {

@@ -132,6 +132,24 @@ fn e138_overwrite_replaces_values() {
 }
 
 #[test]
+#[ignore = "needs etcd and Redis: .ci/test-engines runs it"]
+fn load_does_not_pass_over_a_missing_ttl() {
+    for server in [Server::redis(), Server::etcd("etcd", "http", "")] {
+        let refused = server.run("put a 1 --ttl 1h; dump a.tsv; load a.tsv; put a 1; load a.tsv");
+        assert_eq!(refused.codes(), ["KV-E138"]);
+        assert_eq!(server.run("load a.tsv --overwrite; dump b.tsv").last("dump")["ttls"], 1);
+    }
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn dump_is_refused_without_the_ttls() {
+    let server = Server::start("redis", "redis-server --port PORT --rename-command PTTL hidden");
+    assert_eq!(server.run("put a 1 --ttl 1h; dump a.tsv").codes().len(), 1);
+    assert!(!server.folder.path().join("a.tsv").exists());
+}
+
+#[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn password_comes_from_the_environment() {
     let server = Server::start("redis", "redis-server --port PORT --requirepass sesame");

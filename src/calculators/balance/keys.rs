@@ -145,7 +145,7 @@ fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comman
             return Err(failure("a line is too long".to_owned(), "put one key on each line"));
         }
 
-        let quoted = bulk::parse_quoted(&line).map(|(key, _)| key);
+        let quoted = bulk::quoted_field(&line).map(|(key, _)| key);
         let key = quoted.as_deref().or_else(|| line.split(|byte| matches!(byte, b'\t' | b'\r' | b'\n')).next());
         if let Some(key) = key
             && !key.is_empty()

@@ -17,6 +17,8 @@ pub(super) struct PutWindow<B: Backend> {
     bytes: usize,
     /// The number of the last put that is acknowledged, as all before it are.
     pub acknowledged: u64,
+    /// The acknowledged puts that have a TTL.
+    pub ttls: u64,
     /// The time during which a put was in flight.
     pub took: Time,
 }
@@ -24,6 +26,7 @@ pub(super) struct PutWindow<B: Backend> {
 struct PendingPut<B: Backend> {
     key: Key,
     bytes: usize,
+    has_ttl: bool,
     pending: B::Pending,
 }
 
@@ -36,7 +39,14 @@ pub(super) struct FailedPut {
 
 impl<B: Backend> PutWindow<B> {
     pub fn new() -> Self {
-        PutWindow { in_flight: VecDeque::new(), keys: HashSet::default(), bytes: 0, acknowledged: 0, took: Time(0) }
+        PutWindow {
+            in_flight: VecDeque::new(),
+            keys: HashSet::default(),
+            bytes: 0,
+            acknowledged: 0,
+            ttls: 0,
+            took: Time(0),
+        }
     }
 
     /// Starts a put, and waits until there is room for the next. After an error no put is in flight.
@@ -54,7 +64,8 @@ impl<B: Backend> PutWindow<B> {
                     self.wait_for_oldest(backend)?;
                 }
                 let key = request.key.clone();
-                backend.start(request).map(|pending| PendingPut { key, bytes: value.len(), pending })
+                let has_ttl = options.ttl.is_some();
+                backend.start(request).map(|pending| PendingPut { key, bytes: value.len(), has_ttl, pending })
             }
             Err(error) => Err(error),
         };
@@ -105,6 +116,7 @@ impl<B: Backend> PutWindow<B> {
                 let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
                 self.took = self.took.plus(waited.unwrap_or(report.into_written().took));
                 self.acknowledged += 1;
+                self.ttls += u64::from(oldest.has_ttl);
                 Ok(())
             }
             Err(error) => {

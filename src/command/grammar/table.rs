@@ -95,7 +95,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request(), overwrites: args.has("--overwrite") })),
     command(Data, "dump", "save all keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Writes every key and its value to a new file, in the form that load reads.")
+        .summary("Writes every key with its value and its TTL to a new file, in the form that load reads.")
         .example("dump fruits.tsv")
         .build(|args| Ok(Command::Dump { path: args.text()?.into(), options: args.request() })),
     command(Data, "keys", "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])

@@ -92,7 +92,9 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Exists(read) => merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })]),
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
-        Response::Loaded(load) => json!({ "keys": load.keys, "done": load.done, base.field(): load.took }),
+        Response::Loaded(load) => {
+            json!({ "keys": load.keys, "ttls": load.ttls, "done": load.done, base.field(): load.took })
+        }
         Response::Filled { keys, took, .. } => json!({ "keys": keys, base.field(): took }),
         Response::NodeKeys { node, primaries, others } => {
             merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
@@ -143,7 +145,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Demonstrated(lines) => json!({ "lines": lines }),
         Response::Benchmarked { ops } => json!({ "ops": ops }),
-        Response::Dumped { keys, .. } => json!({ "keys": keys }),
+        Response::Dumped { keys, ttls, .. } => json!({ "keys": keys, "ttls": ttls }),
         Response::Help(subject) => help(*subject),
     }
 }

@@ -100,7 +100,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
-        Response::Dumped { keys, bytes, .. } => dumped(out, *keys, *bytes),
+        Response::Dumped { keys, ttls, bytes, .. } => dumped(out, *keys, *ttls, *bytes),
         Response::Help(subject) => help_text(out, *subject),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
@@ -124,8 +124,11 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
     }
 }
 
-fn dumped(out: &mut TextWriter, keys: u64, size: u64) {
+fn dumped(out: &mut TextWriter, keys: u64, ttls: u64, size: u64) {
     out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
+    if ttls > 0 {
+        out.dim(&format!("{} with a TTL; the time left counts again from the load", counted(ttls, "key")));
+    }
 }
 
 fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
@@ -277,6 +280,9 @@ fn filled(out: &mut TextWriter, keys: u64, took: Time, prefix: &str) {
 
 fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
+    if load.ttls > 0 {
+        out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
+    }
     if load.is_cleaned {
         out.dim("note: ignored the file's byte order mark and Windows line endings");
     }

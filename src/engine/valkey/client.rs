@@ -9,7 +9,7 @@ use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::engine::adapter::{
     Access, Answer, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed, unsupported,
 };
-use crate::types::{Condition, KeyChange, Unchanged, Value, Version};
+use crate::types::{Condition, KeyChange, Time, Unchanged, Value, Version};
 
 pub struct ValkeyClient {
     access: Arc<Access>,
@@ -174,7 +174,22 @@ fn attempt(
     if is_asking {
         connection.ask(&["ASKING"])?;
     }
-    let reply = connection.send(&command(request)?, request.is_write())?;
+    let mut reply = connection.send(&command(request)?, request.is_write())?;
+    let mut ttl = None;
+    if request.reads_ttl && bulk(&reply).is_some() {
+        if is_asking {
+            connection.ask(&["ASKING"])?;
+        }
+        match connection.send(&[b"PTTL", request.key.bytes()], false)? {
+            Reply::Integer(NO_TTL) => {}
+            Reply::Integer(ms @ 1..) => ttl = Some(Time(ms.unsigned_abs().saturating_mul(1_000))),
+            // The value has expired or been deleted since the GET.
+            Reply::Integer(_) => reply = Reply::Null,
+            // A redirection or a refusal counts for the whole request: the value must not pass as permanent.
+            error @ Reply::Error(_) => reply = error,
+            _ => return Err(refused(&connection.node, UNEXPECTED)),
+        }
+    }
     if reads_any_copy {
         connection.send(&["READWRITE"], false)?;
     }
@@ -208,7 +223,7 @@ fn attempt(
         (KeyAction::Change(_), _) => request.action.value().cloned(),
         _ => bulk(&reply).map(Into::into),
     };
-    Ok(Attempt::Done(Answer { value, existed, acks, needed, ..Answer::default() }))
+    Ok(Attempt::Done(Answer { value, ttl, existed, acks, needed, ..Answer::default() }))
 }
 
 fn command(request: &Request) -> Result<Vec<Vec<u8>>, Error> {
@@ -268,3 +283,5 @@ fn bulk(reply: &Reply) -> Option<&[u8]> {
 }
 
 const MAX_REDIRECTIONS: usize = 5;
+/// The reply of PTTL for a value that never expires.
+const NO_TTL: i64 = -1;

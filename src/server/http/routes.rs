@@ -90,7 +90,7 @@ async fn read<S: Service>(app: App<S>, client: Client, uri: Uri, headers: Header
     if request::has_version(&headers, &etag) {
         return Ok((StatusCode::NOT_MODIFIED, quorum, [(ETAG, etag)]).into_response());
     }
-    let expires = read.expires.map(|time| [(EXPIRES, time.0)]);
+    let expires = read.expires.zip(read.ttl).map(|(time, ttl)| [(EXPIRES, time.0), (TTL, ttl.0)]);
     // Bytes are sent as application/octet-stream.
     Ok((quorum, [(ETAG, etag)], expires, Bytes::from_owner(value)).into_response())
 }
@@ -321,5 +321,7 @@ const ACKS: HeaderName = HeaderName::from_static("kvsim-acks");
 const NEEDED: HeaderName = HeaderName::from_static("kvsim-needed");
 /// The time at which a value with a TTL expires, in microseconds by the clock of the nodes.
 const EXPIRES: HeaderName = HeaderName::from_static("kvsim-expires-us");
+/// The time that a value with a TTL has left, in microseconds.
+const TTL: HeaderName = HeaderName::from_static("kvsim-ttl-us");
 /// The number of keys in a page if the request gives no `limit`.
 const DEFAULT_LIMIT: usize = 1_000;

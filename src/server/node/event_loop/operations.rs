@@ -114,6 +114,7 @@ impl NodeLoop {
                 key: key.bytes().to_vec(),
                 value: entry.as_ref().and_then(|entry| entry.visible(now).cloned()),
                 version: entry.as_ref().and_then(Entry::written_at),
+                ttl: entry.as_ref().and_then(|entry| entry.ttl(now)),
                 expires: entry.and_then(|entry| entry.expires),
                 replicas,
                 acks: names(acks.as_slice()),

@@ -1,0 +1,111 @@
+use std::fs;
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::cluster::{Backing, Cluster, ClusterConfig};
+
+fn cluster() -> Cluster {
+    let config = ClusterConfig { nodes: 1, replicas: 1, vnodes: 1, ..ClusterConfig::default() };
+    Cluster::open(config, Backing::Memory).unwrap().0
+}
+
+/// Loads a file with this content into a new cluster.
+fn loaded(content: &[u8]) -> (Cluster, Result<LoadProgress, CommandError>) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, content).unwrap();
+    let mut cluster = cluster();
+    let result = load(&mut cluster, file.path(), &RequestOptions::default(), &mut |_| Ok(()));
+    (cluster, result)
+}
+
+fn read(cluster: &mut Cluster, key: &[u8]) -> ReadReport {
+    get(cluster, key, &RequestOptions::default()).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(content: &[u8], problem: &str) {
+    let (cluster, result) = loaded(content);
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains(problem) && cluster.count() == 0, "{}: {error}", content.escape_ascii());
+}
+
+/// Returns bytes that are rich in those which mean something in a file.
+fn awkward_bytes(least: usize) -> impl Strategy<Value = Vec<u8>> {
+    let marks: [&[u8]; 14] = [
+        b"\t",
+        b"\n",
+        b"\r",
+        b"\r\n",
+        b" ",
+        b"#",
+        b"\"",
+        b"\\",
+        b"\0",
+        b"\tttl=5s",
+        b"\xff\xfe",
+        b"\xfe\xff",
+        BYTE_ORDER_MARK,
+        EXACT,
+    ];
+    let mark = prop::sample::select(marks.map(<[u8]>::to_vec).to_vec());
+    let part = prop_oneof![mark, any::<u8>().prop_map(|byte| vec![byte])];
+    prop::collection::vec(part, least..4).prop_map(|parts| parts.concat())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, cases: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn keys_survive_dump_and_load(
+        keys in prop::collection::btree_map(
+            awkward_bytes(1),
+            (awkward_bytes(0), prop::option::weighted(0.3, Time::SECOND.0..=units::MAX_DURATION.0)),
+            1..5,
+        ),
+    ) {
+        let mut source = cluster();
+        for (key, (value, ttl)) in &keys {
+            put(&mut source, key, value, &RequestOptions { ttl: ttl.map(Time), ..RequestOptions::default() }).unwrap();
+        }
+        let waited = Time(500_000);
+        source.advance(waited);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys.tsv");
+        dump(&mut source, &path, &RequestOptions::default(), &mut |_| Ok(())).unwrap();
+
+        let (mut target, result) = loaded(&fs::read(path).unwrap());
+        prop_assert_eq!((result.unwrap().keys, target.count()), (keys.len() as u64, keys.len() as u64));
+        for (key, (value, ttl)) in &keys {
+            let found = read(&mut target, key);
+            prop_assert_eq!((found.value.as_deref(), found.ttl.is_some()), (Some(&value[..]), ttl.is_some()));
+            if let Some((left, ttl)) = found.ttl.zip(*ttl) {
+                // A key has aged by the wait at least, and at most by the time of both clusters.
+                prop_assert!((waited.0..=source.now().0 + target.now().0).contains(&(ttl - left.0)));
+            }
+        }
+    }
+}
+
+#[test]
+fn further_columns_belong_to_the_value() {
+    let (mut cluster, _) = loaded(b"a\t1\tttl=5s\n\"b\"\t\"1\"\tttl=5s\n");
+    for (key, value) in [("a", "1\tttl=5s"), ("\"b\"", "\"1\"\tttl=5s")] {
+        let found = read(&mut cluster, key.as_bytes());
+        assert_eq!((found.value.as_deref(), found.ttl), (Some(value.as_bytes()), None));
+    }
+}
+
+#[test]
+fn invalid_ttl_is_refused() {
+    for field in ["ttl=0s", "ttl=5", "ttl=", "5s", "ttl=5s\tttl=6s", "ttl=36501d"] {
+        assert_refused(format!("\t\"a\"\t\"1\"\t{field}\n").as_bytes(), "is not a TTL");
+    }
+}
+
+#[test]
+fn longest_line_can_be_loaded() {
+    let ttl = Time(units::MAX_DURATION.0 - 1);
+    assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
+    assert_eq!(parse_line(&format_line(b"a", b"1", Some(Time::NEVER)), 10).unwrap().ttl, Some(units::MAX_DURATION));
+}
