@@ -9,8 +9,9 @@
 //! for that, because a further column is part of its value.
 //!
 //! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
-//! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes `EXACT` before
-//! it. That line has no tab, so it cannot be taken for a key.
+//! `load` leaves them out and says so. It refuses UTF-16, and lines that end in a lone `\r`. `dump` quotes a line that
+//! could be mistaken for any of these. A file that begins with `EXACT` is taken as it is. That line has no tab, so it
+//! cannot be taken for a key.
 
 mod window;
 
@@ -27,14 +28,16 @@ use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 use crate::types::{Key, Time};
 
-/// The first line of a file from which `load` leaves nothing out.
+/// The first line of a file in which a carriage return or a byte order mark is data.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
 /// The text in front of a TTL.
 const TTL_FIELD: &str = "\tttl=";
 /// The length of the longest TTL that `dump` writes: 100 years in microseconds, with the unit.
 const MAX_TTL_LEN: usize = 18;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-const UTF_16_MARK: &[u8] = b"\xff\xfe";
+const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a value, begin the file with \
+                                  the line '# kvsim: every byte counts'";
 /// The number of lines between two reports of a `load`.
 const LINES_PER_REPORT: u64 = 500;
 /// The number of keys between two reports of a `fill` or a `dump`. A shorter one shows no progress bar.
@@ -139,6 +142,10 @@ struct PairReader {
     /// True if the first line has a mark of Windows, and if that is a carriage return.
     is_cleaned: bool,
     has_returns: bool,
+    /// True if the file begins with [`EXACT`].
+    is_exact: bool,
+    /// The plain lines whose value ends in a carriage return.
+    kept_returns: u64,
 }
 
 /// A problem with a file, and its remedy.
@@ -148,7 +155,17 @@ impl PairReader {
     fn open(path: &Path, max_value: usize) -> Result<PairReader, FileProblem> {
         let (reader, size) = open(path).map_err(|error| unreadable(&error))?;
         let bytes = (0, size);
-        Ok(PairReader { reader, max_value, line: Vec::new(), pairs: 0, bytes, is_cleaned: false, has_returns: false })
+        Ok(PairReader {
+            reader,
+            max_value,
+            line: Vec::new(),
+            pairs: 0,
+            bytes,
+            is_cleaned: false,
+            has_returns: false,
+            is_exact: false,
+            kept_returns: 0,
+        })
     }
 
     /// Returns the next key with its value, or `None` at the end of the file.
@@ -165,21 +182,32 @@ impl PairReader {
         let mut text = self.line.as_slice();
         if is_first {
             if text == EXACT {
+                self.is_exact = true;
                 return self.next_pair();
             }
-            if text.starts_with(UTF_16_MARK) {
+            if is_utf_16(text) {
                 return Err(("is UTF-16".to_owned(), "save it as UTF-8 and load again"));
             }
-            self.is_cleaned = has_windows_marks(text);
             // The first line decides for the whole file. In any other file, a final `\r` belongs to the value.
             self.has_returns = text.ends_with(b"\r\n");
+            self.is_cleaned = self.has_returns || text.starts_with(BYTE_ORDER_MARK);
             text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
         }
+        let has_lone_return = has_lone_return(text);
         if self.has_returns {
             text = text.strip_suffix(b"\r\n").unwrap_or(text);
         }
 
         self.pairs += 1;
+        if !self.is_exact {
+            if has_lone_return {
+                let problem = format!("line {} ends in a carriage return (CR) without a line feed", self.pairs);
+                return Err((problem, LONE_RETURN_REMEDY));
+            }
+            let keeps_return = text.ends_with(b"\r\n") || text.ends_with(b"\r");
+            // A quoted line begins with a tab, and its value ends at its quote.
+            self.kept_returns += u64::from(keeps_return && !text.starts_with(b"\t"));
+        }
         let malformed = |what| (format!("line {} {what}", self.pairs), "fix the line and load again");
         parse_line(text, self.max_value).map(Some).map_err(malformed)
     }
@@ -190,6 +218,7 @@ impl PairReader {
             ttls: puts.ttls,
             bytes: self.bytes,
             is_cleaned: self.is_cleaned,
+            kept_returns: self.kept_returns,
             done: false,
             took: puts.took,
         }
@@ -301,10 +330,6 @@ pub(super) fn dump(
         // The key may have expired or been deleted since the scan.
         let Some(value) = read.value else { continue };
         let line = format_line(&key, &value, read.ttl);
-        // Otherwise `load` would take these bytes for the marks of Windows.
-        if keys == 0 && has_windows_marks(&line) {
-            file.write_all(EXACT).map_err(unwritable)?;
-        }
         file.write_all(&line).map_err(unwritable)?;
         keys += 1;
         ttls += u64::from(read.ttl.is_some());
@@ -364,20 +389,31 @@ pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptio
     Ok(backend.call(request)?.into_read())
 }
 
-/// Returns the line for a key and its value. It is quoted only if it has to be.
+/// Returns the line for a key and its value. It is quoted only if `load` could misread the plain form.
 fn format_line(key: &[u8], value: &[u8], ttl: Option<Time>) -> Vec<u8> {
-    if ttl.is_some() || key.contains(&b'\t') || key.contains(&b'\n') || value.contains(&b'\n') {
-        // A real engine may have a longer TTL than `load` takes.
-        let field = |ttl: Time| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
-        let ttl = ttl.map(field).unwrap_or_default();
-        format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
-    } else {
-        [key, b"\t", value, b"\n"].concat()
+    let plain = [key, b"\t", value, b"\n"].concat();
+    let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
+    let has_mark = plain.starts_with(BYTE_ORDER_MARK) || is_utf_16(&plain);
+    if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !has_mark {
+        return plain;
     }
+
+    // A real engine may have a longer TTL than `load` takes.
+    let field = |ttl: Time| TTL_FIELD.to_owned() + &duration_literal(ttl.min(units::MAX_DURATION));
+    let ttl = ttl.map(field).unwrap_or_default();
+    format!("\t{}\t{}{ttl}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
 }
 
-fn has_windows_marks(first_line: &[u8]) -> bool {
-    first_line.starts_with(BYTE_ORDER_MARK) || first_line.starts_with(UTF_16_MARK) || first_line.ends_with(b"\r\n")
+/// Returns true if a file's first line has the byte order mark of UTF-16, or a zero as every other byte.
+fn is_utf_16(line: &[u8]) -> bool {
+    let has_zeros = |first: usize| line.iter().skip(first).step_by(2).all(|byte| *byte == 0);
+    // A key, a tab and a line feed take at least five bytes.
+    UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) || line.len() >= 5 && (has_zeros(0) || has_zeros(1))
+}
+
+/// Returns true if a carriage return in `line` ends the file, or is followed by a tab, as it is by another row.
+fn has_lone_return(line: &[u8]) -> bool {
+    line.ends_with(b"\r") || line.iter().skip_while(|byte| **byte != b'\r').any(|byte| *byte == b'\t')
 }
 
 fn shown_name(path: &Path) -> String {

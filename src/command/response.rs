@@ -186,6 +186,8 @@ pub struct LoadProgress {
     pub bytes: (u64, u64),
     /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
     pub is_cleaned: bool,
+    /// The number of values that end in a carriage return, because the file mixes its line ends.
+    pub kept_returns: u64,
     /// True if the whole file is loaded.
     pub done: bool,
     /// The total duration of the puts.

@@ -339,7 +339,7 @@ fn dump_and_load_round_trip() {
     let (code, answers, _) = on(r#"put a 1; put "b c" " x\ty\r"; put d ""; dump d.tsv"#);
     assert_eq!((code, &answers[3]["keys"]), (Some(0), &3.into()));
     let dumped = fs::read(folder.path().join("d.tsv")).expect("the file");
-    assert_eq!(text(&dumped), "a\t1\nb c\t x\ty\r\nd\t\n");
+    assert_eq!(text(&dumped), "a\t1\n\t\"b c\"\t\" x\\ty\\r\"\nd\t\n");
     let (_, answers, _) = on(r#"load d.tsv; get "b c"; get d; count"#);
     assert_eq!((&answers[1]["value"], &answers[2]["value"]), (&" x\ty\r".into(), &"".into()));
     let (code, _, errors) = on("put a 2; dump d.tsv");

@@ -109,3 +109,40 @@ fn longest_line_can_be_loaded() {
     assert!(format_line(&[0; Key::MAX_LEN], &[0; 10], Some(ttl)).len() <= max_line(10));
     assert_eq!(parse_line(&format_line(b"a", b"1", Some(Time::NEVER)), 10).unwrap().ttl, Some(units::MAX_DURATION));
 }
+
+#[test]
+fn lone_carriage_returns_are_refused() {
+    let files = ["a\t1\rb\t2\r", "a\t1\rb\t2", "a\t1\r", "a\t1\rb\t2\r\n", "a\t1\rb\t2\nc\t3\n", "title\ra\t1\n"];
+    for content in files {
+        assert_refused(content.as_bytes(), "line 1 ends in a carriage return");
+    }
+    assert!(loaded(b"a\t1\nb\t2\rc\t3\n").1.unwrap_err().to_string().contains("line 2 ends in a carriage return"));
+}
+
+#[test]
+fn exact_file_keeps_carriage_returns() {
+    let header = LONE_RETURN_REMEDY.split('\'').nth(1).unwrap();
+    let (mut cluster, result) = loaded(format!("{header}\na\t1\rb\t2\r\n").as_bytes());
+    assert_eq!(read(&mut cluster, b"a").value.as_deref(), Some(&b"1\rb\t2\r"[..]));
+    assert_eq!(result.unwrap().kept_returns, 0);
+}
+
+#[test]
+fn mixed_line_ends_are_reported() {
+    for (content, value, kept) in
+        [("a\t1\nb\t2\r\n", "2\r", 1), ("a\t1\r\nb\t2\n", "2", 0), ("b\t2\r3\n", "2\r3", 0), ("b\t2\r\r\n", "2\r", 1)]
+    {
+        let (mut cluster, result) = loaded(content.as_bytes());
+        assert_eq!(read(&mut cluster, b"b").value.as_deref(), Some(value.as_bytes()));
+        assert_eq!(result.unwrap().kept_returns, kept, "{content:?}");
+    }
+}
+
+#[test]
+fn utf_16_is_refused() {
+    for text in ["\u{feff}я\t1\n", "a\t1\nb\t2\n", "a\t\r\n"] {
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_refused(&Vec::from_iter(text.encode_utf16().flat_map(bytes)), "is UTF-16");
+        }
+    }
+}

@@ -18,7 +18,7 @@ use crate::api::{
 use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
-use crate::command::response::{KeyAccess, KeyResult, Response, TransactionResponse};
+use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, TransactionResponse};
 use crate::history::{Action, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
@@ -92,9 +92,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Exists(read) => merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })]),
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
-        Response::Loaded(load) => {
-            json!({ "keys": load.keys, "ttls": load.ttls, "done": load.done, base.field(): load.took })
-        }
+        Response::Loaded(load) => loaded(load, base),
         Response::Filled { keys, took, .. } => json!({ "keys": keys, base.field(): took }),
         Response::NodeKeys { node, primaries, others } => {
             merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
@@ -348,6 +346,11 @@ fn removal(report: &RingChangeReport) -> Value {
     }
     let nodes = json!({ "nodes": report.nodes, "lost_keys": report.lost_keys });
     merge([ring_change(report), nodes, key_lists("lost", &report.lost)])
+}
+
+fn loaded(load: &LoadProgress, base: TimeBase) -> Value {
+    let counts = json!({ "keys": load.keys, "ttls": load.ttls, "done": load.done, base.field(): load.took });
+    merge([counts, optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns))])
 }
 
 fn ring_plan(plan: &RingPlan) -> Value {

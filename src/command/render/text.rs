@@ -286,6 +286,10 @@ fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     if load.is_cleaned {
         out.dim("note: ignored the file's byte order mark and Windows line endings");
     }
+    if load.kept_returns > 0 {
+        let values = counted(load.kept_returns, "value");
+        out.line(&format!("note: the file mixes its line ends: a carriage return was kept at the end of {values}"));
+    }
     out.dim(&out.base.timespan(load.took));
 }
 
