@@ -81,7 +81,7 @@ pub(super) fn fill(
 
 /// Puts the lines of a file, through a [`PutWindow`].
 ///
-/// Stops at the first line that cannot be put, so that "n keys" always means the first n lines.
+/// Stops at the first line that cannot be put, so that "n lines" always means the first n.
 pub(super) fn load(
     backend: &mut impl Backend,
     path: &Path,
@@ -89,9 +89,9 @@ pub(super) fn load(
     progress: ProgressFn<'_>,
 ) -> Result<LoadProgress, CommandError> {
     let name = shown_name(path);
-    let failure = |(problem, remedy): FileProblem, keys: u64| match keys {
+    let failure = |(problem, remedy): FileProblem, lines: u64| match lines {
         0 => CommandError::file(&name, &problem, "nothing was changed", remedy),
-        _ => CommandError::file(&name, &problem, &format!("{} acknowledged", lines_are(keys)), remedy),
+        _ => CommandError::file(&name, &problem, &format!("{} acknowledged", lines_are(lines)), remedy),
     };
     let refused = |FailedPut { number, last_sent, error }| CommandError::Load {
         path: name.clone(),
@@ -121,13 +121,13 @@ pub(super) fn load(
     };
 
     puts.finish(backend).map_err(refused)?;
-    let keys = puts.acknowledged;
-    if is_done.map_err(|problem| failure(problem, keys))? {
+    let lines = puts.acknowledged;
+    if is_done.map_err(|problem| failure(problem, lines))? {
         // Otherwise a session that ends here would leave the last keys on a quorum only.
         backend.finish_writes();
         Ok(LoadProgress { done: true, ..file.progress(&puts) })
     } else {
-        Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(keys)) })
+        Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(lines)) })
     }
 }
 
@@ -214,7 +214,8 @@ impl PairReader {
 
     fn progress(&self, puts: &PutWindow<impl Backend>) -> LoadProgress {
         LoadProgress {
-            keys: puts.acknowledged,
+            lines: puts.acknowledged,
+            keys: puts.written_keys(),
             ttls: puts.ttls,
             bytes: self.bytes,
             is_cleaned: self.is_cleaned,

@@ -179,6 +179,8 @@ pub struct KeyResult<T> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoadProgress {
     /// The number of lines that are acknowledged, from the start of the file.
+    pub lines: u64,
+    /// The number of different keys in those lines.
     pub keys: u64,
     /// The number of those lines that have a TTL.
     pub ttls: u64,

@@ -39,14 +39,14 @@ pub struct EngineSettings {
 }
 
 /// The way in which puts treat a cluster that somebody else runs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PutMode {
     /// As they are typed.
     Plain,
     /// The keys get the [session's prefix](EngineCluster::prefix).
     Scratch,
-    /// A key that has another value is an error.
-    KeepExisting,
+    /// A key that has another value is an error, unless an earlier put in this mode has `created` it.
+    KeepExisting { created: BTreeSet<Key> },
 }
 
 /// The state of a node.
@@ -615,17 +615,25 @@ impl EngineCluster {
         }
 
         let usual = if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
+        let is_foreign = matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(&key));
         let request = Request {
             key: &key,
             action: &action,
             level: options.level.unwrap_or(usual),
             via: options.via.map(named).transpose()?,
             ttl: options.ttl,
-            only_if_absent: self.put_mode == PutMode::KeepExisting && self.local.is_none(),
+            only_if_absent: is_foreign && self.local.is_none(),
             reads_ttl,
         };
         self.engine.check(&request)?;
-        self.history.call(&mut *self.client, &request)
+        let report = self.history.call(&mut *self.client, &request)?;
+        if let (PutMode::KeepExisting { created }, OpReport::Written(written)) = (&mut self.put_mode, &report)
+            && request.only_if_absent
+            && !written.existed
+        {
+            created.insert(key);
+        }
+        Ok(report)
     }
 }
 

@@ -2,6 +2,8 @@
 
 mod reports;
 
+use std::collections::BTreeSet;
+
 pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
 use crate::api::backend::unsupported;
@@ -107,7 +109,9 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
             output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
         }
         Command::Fill { .. } => cluster.put_mode = PutMode::Scratch,
-        Command::Load { overwrites: false, .. } => cluster.put_mode = PutMode::KeepExisting,
+        Command::Load { overwrites: false, .. } => {
+            cluster.put_mode = PutMode::KeepExisting { created: BTreeSet::new() }
+        }
         _ => {}
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::cli::{kvsim, text};
+use crate::cli::{kvsim, objects, text};
 
 /// A home with the working directory `work`, and the directory `course` of a script beside it.
 struct Home(TempDir);
@@ -198,4 +198,16 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
 
     let (code, said) = dump("3");
     assert!(code == Some(0) && said.contains("dumped 20 keys") && said.contains("note: node1 is down"), "{said}");
+}
+
+#[test]
+fn load_counts_a_repeated_key_once() {
+    let home = Home::new();
+    fs::write(home.path("work/in"), "\t\"a\"\t\"1\"\tttl=1s\nb\t2\r\na\t3\n").unwrap();
+    let output = home.run(&["-c", "load in; advance 2s; get a -q"], "");
+    for part in ["loaded 2 keys", "1 repeat in 3 lines", "1 line with a TTL", "at the end of 1 value", "\n3\n"] {
+        assert!(output.contains(part), "{part}: {output}");
+    }
+    let load = &objects(home.run(&["--format", "json", "-c", "load in"], "").as_bytes())[0];
+    assert_eq!(["keys", "lines", "ttls", "kept_returns"].map(|field| &load[field]), [2, 3, 1, 1]);
 }

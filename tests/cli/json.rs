@@ -186,7 +186,7 @@ fn load_reports_progress_every_500_keys() {
     assert_eq!(errors, Vec::<Value>::new());
     let keys: Vec<u64> = objects.iter().filter_map(|object| object["keys"].as_u64()).collect();
     assert_eq!(keys, [500, 1_000, 1_200]);
-    assert_fields(&objects[2], "command ok keys ttls done virtual_us");
+    assert_fields(&objects[2], "command ok keys lines ttls done virtual_us");
     assert_eq!(objects[3]["count"], 1_200);
 }
 

@@ -121,7 +121,7 @@ fn load_and_kill(folder: &Path, lines: usize, turns: u64) -> usize {
 fn keys(line: &str) -> usize {
     let loaded = parsed(line);
     assert_eq!(loaded["ok"], true, "{line}");
-    usize::try_from(loaded["keys"].as_u64().expect("a count")).expect("a small count")
+    usize::try_from(loaded["lines"].as_u64().expect("a count")).expect("a small count")
 }
 
 /// Compares every key with what it may be, which is then what it is. Returns whether a torn record was reported.

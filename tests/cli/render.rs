@@ -259,6 +259,7 @@ fn answers() -> Vec<(&'static str, Response)> {
         (
             "load",
             Response::Loaded(LoadProgress {
+                lines: 5_000,
                 keys: 5_000,
                 ttls: 0,
                 bytes: (204_800, 204_800),
@@ -379,6 +380,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         (
             "load",
             Response::Loaded(LoadProgress {
+                lines: 5,
                 keys: 5,
                 ttls: 0,
                 bytes: (20, 20),

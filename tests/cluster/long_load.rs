@@ -30,8 +30,8 @@ fn load(rest: &str, full_at: u64) -> (Cluster, Time, Result<LoadProgress, Comman
     let mut overlap_began = cluster.now();
     let result = execute(&mut cluster, command, &mut |milestone| {
         match milestone {
-            Milestone::Loaded(loaded) if loaded.keys == SEQUENTIAL => overlap_began = overlap_began.plus(loaded.took),
-            Milestone::Loaded(loaded) if loaded.keys >= full_at => disk.set_room(Some(0)),
+            Milestone::Loaded(loaded) if loaded.lines == SEQUENTIAL => overlap_began = overlap_began.plus(loaded.took),
+            Milestone::Loaded(loaded) if loaded.lines >= full_at => disk.set_room(Some(0)),
             _ => {}
         }
         Ok(())
@@ -49,7 +49,7 @@ fn lines(count: u64) -> String {
 fn later_puts_overlap() {
     let (cluster, took, result) = load(&lines(1_000), u64::MAX);
     let loaded = result.unwrap();
-    assert_eq!((loaded.keys, cluster.count()), (SEQUENTIAL + 1_000, 1_001));
+    assert_eq!((loaded.lines, loaded.keys, cluster.count()), (SEQUENTIAL + 1_000, 1_001, 1_001));
     assert!(took < Time(100_000), "one at a time they take a second");
     assert!(loaded.took <= cluster.now(), "latencies that overlap are added up");
 }

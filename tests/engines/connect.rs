@@ -151,6 +151,15 @@ fn dump_is_refused_without_the_ttls() {
 
 #[test]
 #[ignore = "needs Redis: .ci/test-engines runs it"]
+fn last_line_wins_only_on_new_keys() {
+    let server = Server::redis();
+    fs::write(server.folder.path().join("a.tsv"), "new\t1\nnew\t2\nold\t1\nold\t2\n").unwrap();
+    let run = server.run("put old 1; load a.tsv; get new; get old");
+    assert_eq!((run.codes(), run.field("get", "value")), (vec!["KV-E138"], vec![json!("2"), json!("1")]));
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
 fn password_comes_from_the_environment() {
     let server = Server::start("redis", "redis-server --port PORT --requirepass sesame");
     for (password, is_right) in [("", false), ("not-sesame", false), ("sesame", true)] {

@@ -3,7 +3,9 @@
 //! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
 //! every replica, and the real disk would be synced for every 100 ms of that time.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
+
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::api::{Backend, Error, KeyAction, KeyRequest, RequestOptions};
 use crate::types::{ByToken, Key, Time};
@@ -17,6 +19,8 @@ pub(super) struct PutWindow<B: Backend> {
     bytes: usize,
     /// The number of the last put that is acknowledged, as all before it are.
     pub acknowledged: u64,
+    /// The hashes of the acknowledged keys. They take less memory than the keys, and are too long to collide.
+    written: BTreeSet<u128>,
     /// The acknowledged puts that have a TTL.
     pub ttls: u64,
     /// The time during which a put was in flight.
@@ -44,6 +48,7 @@ impl<B: Backend> PutWindow<B> {
             keys: HashSet::default(),
             bytes: 0,
             acknowledged: 0,
+            written: BTreeSet::new(),
             ttls: 0,
             took: Time(0),
         }
@@ -97,6 +102,11 @@ impl<B: Backend> PutWindow<B> {
         Ok(())
     }
 
+    /// Returns the number of different keys among the acknowledged puts.
+    pub fn written_keys(&self) -> u64 {
+        self.written.len() as u64
+    }
+
     /// Waits for all puts.
     pub fn finish(&mut self, backend: &mut B) -> Result<(), FailedPut> {
         while !self.in_flight.is_empty() {
@@ -116,6 +126,7 @@ impl<B: Backend> PutWindow<B> {
                 let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
                 self.took = self.took.plus(waited.unwrap_or(report.into_written().took));
                 self.acknowledged += 1;
+                self.written.insert(xxh3_128(oldest.key.bytes()));
                 self.ttls += u64::from(oldest.has_ttl);
                 Ok(())
             }

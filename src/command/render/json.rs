@@ -349,7 +349,7 @@ fn removal(report: &RingChangeReport) -> Value {
 }
 
 fn loaded(load: &LoadProgress, base: TimeBase) -> Value {
-    let counts = json!({ "keys": load.keys, "ttls": load.ttls, "done": load.done, base.field(): load.took });
+    let counts = json!({ "keys": load.keys, "lines": load.lines, "ttls": load.ttls, "done": load.done, base.field(): load.took });
     merge([counts, optional("kept_returns", (load.kept_returns > 0).then_some(load.kept_returns))])
 }
 

@@ -280,6 +280,10 @@ fn filled(out: &mut TextWriter, keys: u64, took: Time, prefix: &str) {
 
 fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
+    if load.lines > load.keys {
+        let (repeats, lines) = (load.lines - load.keys, counted(load.lines, "line"));
+        out.line(&format!("{} in {lines}: the last line of a key wins", counted(repeats, "repeat")));
+    }
     if load.ttls > 0 {
         out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
     }
