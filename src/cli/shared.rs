@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command, value_parser};
+use clap::{Arg, ArgMatches, Args, Command, ValueHint, value_parser};
 
 use crate::api::latency::Latency;
 use crate::benchmark;
 use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
-use crate::command::{self, CommandError, UsageError, grammar, units};
+use crate::command::{self, CommandError, UsageError, files, grammar, units};
 use crate::engine::{EngineKind, EngineSettings};
 use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
@@ -22,7 +22,7 @@ use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNOD
 #[command(next_help_heading = "Shared options")]
 pub(super) struct SharedFlags {
     /// Store data in this directory, and load any existing data
-    #[arg(long, value_name = "DIR", global = true)]
+    #[arg(long, value_name = "DIR", global = true, value_parser = path(), value_hint = ValueHint::DirPath)]
     pub(super) data_dir: Option<PathBuf>,
 
     /// Keep nothing on disk
@@ -96,7 +96,7 @@ pub(super) struct SharedFlags {
     pub(super) trust: bool,
 
     /// Save the run as a replay page (.html), a script (.kvsim), events (.jsonl), a picture (.svg) or a history (.edn)
-    #[arg(long, value_name = "FILE", global = true)]
+    #[arg(long, value_name = "FILE", global = true, value_parser = path(), value_hint = ValueHint::FilePath)]
     pub(super) save: Option<PathBuf>,
 
     /// Start a real cluster of this store on this machine. A script can run on several, to compare them
@@ -161,7 +161,7 @@ impl SharedFlags {
         // Only the prompt has a default directory. A script must name its own.
         let default = if matches!(input, LineSource::Standard | LineSource::Prompt) {
             let from_environment = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
-            Some(PathBuf::from(from_environment.unwrap_or("./kvsim-data".into())))
+            Some(from_environment.map_or("./kvsim-data".into(), |name| expanded(name.into())))
         } else {
             None
         };
@@ -305,6 +305,15 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 ) -> impl TypedValueParser<Value = T> {
     let parse = move |word: String| all.into_iter().find(|value| name(*value) == word).ok_or("unknown name");
     PossibleValuesParser::new(all.map(name)).try_map(parse)
+}
+
+/// Returns a parser of a path. A shell leaves the `~` of `--save=~/a.html` to the program.
+fn path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().map(expanded)
+}
+
+fn expanded(path: PathBuf) -> PathBuf {
+    path.to_str().map(files::expand_home).map_or(path, PathBuf::from)
 }
 
 /// Returns a parser of a consistency level, by any of its names.

@@ -4,11 +4,13 @@
 //! directory, and create new, visible files below the working directory. A path is judged by where it leads, with all
 //! links followed. The user's own commands are not confined, and neither is a script that the user runs with `--trust`.
 //!
+//! `~/` is expanded before the check, so it gives a script no further file.
+//!
 //! The check comes before the command opens the file. Nothing can change in between, because no command creates a link.
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::{Component, Path, PathBuf};
+use std::path::{self, Component, Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
@@ -78,6 +80,19 @@ impl FileAccess {
             Some(_) => Ok(()),
         }
     }
+}
+
+/// Replaces the `~` of `~/NAME` by the home directory. Other names stay as they are, and so does this one without a home.
+pub fn expand_home(name: &str) -> String {
+    let rest = name.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(path::is_separator));
+    let Some(rest) = rest else { return name.to_owned() };
+    let home = std::env::home_dir().filter(|home| home.is_absolute());
+    home.and_then(|home| Some(home.to_str()?.to_owned() + rest)).unwrap_or_else(|| name.to_owned())
+}
+
+/// Returns the file that a value such as `file:~/times.txt` names, if it names one.
+pub fn named_by(value: &str) -> Option<PathBuf> {
+    value.strip_prefix(FILE_PREFIX).map(|name| expand_home(name).into())
 }
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
@@ -174,6 +189,8 @@ fn has_hidden_flag(_: &Path) -> bool {
     false
 }
 
+/// The prefix of a value that names a file: `latency file:PATH`.
+pub(super) const FILE_PREFIX: &str = "file:";
 /// The hint for a file that a script may not use.
 pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.

@@ -7,13 +7,15 @@ mod command;
 mod query;
 mod table;
 
+use std::path::PathBuf;
+
 pub(super) use args::Args;
 pub use command::{Command, FaultCommand, TransactionCommand};
 pub use query::Query;
 pub use table::SPECS;
 
 use super::topics::{self, TOPICS, Topic};
-use super::{UsageError, suggest, units};
+use super::{UsageError, files, suggest, units};
 use crate::api::{HealScope, KillStage, Ycsb};
 use crate::cluster::EVENT_KINDS;
 use crate::types::{Level, Time, Version, named_enum};
@@ -173,21 +175,22 @@ impl ArgKind {
             Self::EventKind => one_of(&EVENT_KINDS.map(|(kind, _)| kind)),
             Self::Switch => one_of(&["on", "off"]),
             Self::Failover => one_of(&["failover"]),
+            Self::Path | Self::Lesson => Some(files::expand_home(text)),
             _ => as_typed(true),
         }
     }
 
     /// Returns the files that `typed` names. There is no wildcard arm: each new kind must decide.
-    fn files(self, typed: &str) -> Vec<&str> {
+    fn files(self, typed: &str) -> Vec<PathBuf> {
         match self {
-            Self::Path => vec![typed],
+            Self::Path => vec![typed.into()],
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
-            Self::Lesson => vec![typed],
-            Self::Latency => Vec::from_iter(typed.strip_prefix(FILE_PREFIX)),
+            Self::Lesson => vec![typed.into()],
+            Self::Latency => Vec::from_iter(files::named_by(typed)),
             // Either `file:PATH`, or words such as `w=file:PATH`.
             Self::Text => {
                 let values = typed.split_whitespace().filter_map(|word| Some(word.split_once('=')?.1));
-                values.chain([typed]).filter_map(|value| value.strip_prefix(FILE_PREFIX)).collect()
+                values.chain([typed]).filter_map(files::named_by).collect()
             }
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
@@ -363,9 +366,6 @@ pub fn level_aliases(level: Level) -> Vec<&'static str> {
         Level::All => vec![],
     }
 }
-
-/// The prefix of a value that names a file: `latency file:PATH`.
-pub(super) const FILE_PREFIX: &str = "file:";
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,6 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
-use std::path::Path;
-
-use super::grammar::FILE_PREFIX;
+use super::files::FILE_PREFIX;
 use super::{CommandError, UsageError, escape, files};
 use crate::api::latency::Latency;
 
@@ -11,17 +9,18 @@ use crate::api::latency::Latency;
 /// # Errors
 /// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
-    let Some(path) = spec.strip_prefix(FILE_PREFIX) else {
+    let Some(path) = files::named_by(spec) else {
         return Latency::parse(spec).map_err(|error| {
             let typed = escape::escaped(spec.as_bytes());
             UsageError::BadLatency { typed, at: error.at, expected: error.expected }.into()
         });
     };
 
-    let name = escape::abbreviated(path.as_bytes());
+    // The name stays as it was typed, because a saved script repeats it.
+    let name = escape::abbreviated(spec.strip_prefix(FILE_PREFIX).unwrap_or(spec).as_bytes());
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
-    let text = files::read_text(Path::new(path))
-        .map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
+    let text =
+        files::read_text(&path).map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
     Latency::measured(&name, &text).map_err(|error| {
         let problem = format!("line {} is invalid: expected {}", error.at, error.expected);
         failure(problem, "write one number per line, in milliseconds, and start other lines with #")

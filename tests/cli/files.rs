@@ -33,7 +33,9 @@ impl Home {
     fn run(&self, arguments: &[&str], script: &str) -> String {
         fs::write(self.path("course/script"), script).unwrap();
         let input = if arguments.contains(&SCRIPT) { "" } else { script };
-        let output = kvsim(&self.path("work")).args(arguments).write_stdin(input).output().unwrap();
+        let mut command = kvsim(&self.path("work"));
+        command.env("HOME", self.0.path()).env("USERPROFILE", self.0.path());
+        let output = command.args(arguments).write_stdin(input).output().unwrap();
         text(&output.stdout) + &text(&output.stderr)
     }
 }
@@ -63,7 +65,7 @@ fn script_uses_visible_files_nearby() {
 fn script_cannot_read_outside_sandbox() {
     let home = Home::new();
     let absolute = home.path("data").display().to_string().replace('\\', "/");
-    for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute] {
+    for file in ["../data", "sub/../../data", "missing/../../data", ".git/data", "../missing", &absolute, "~/data"] {
         let commands = [
             "load FILE",
             "source FILE",
@@ -85,7 +87,9 @@ fn script_cannot_write_outside_sandbox() {
     let home = Home::new();
     home.run(&["run", SCRIPT], "");
     let before = count_files(home.0.path());
-    for file in ["../new.html", "../course/new.html", ".new.html", ".git/new.html", "old.html", "../old.html"] {
+    for file in
+        ["../new.html", "../course/new.html", ".new.html", ".git/new.html", "old.html", "../old.html", "~/new.html"]
+    {
         let output = home.run(&["run", SCRIPT], &format!("dump {file}; save {file} --yes; compare --save {file}"));
         assert_eq!(refusals(&output), 3, "{output}");
     }
@@ -210,4 +214,27 @@ fn load_counts_a_repeated_key_once() {
     }
     let load = &objects(home.run(&["--format", "json", "-c", "load in"], "").as_bytes())[0];
     assert_eq!(["keys", "lines", "ttls", "kept_returns"].map(|field| &load[field]), [2, 3, 1, 1]);
+}
+
+#[test]
+fn tilde_is_the_home_directory() {
+    let home = Home::new();
+    let commands = [
+        "load ~/data; dump ~/new.tsv; put a 1; back; latency file:~/data; save ~/new.kvsim; source ~/course/script",
+        "balance --keys file:~/data --vnodes 1; compare --trials 1k --round-trips ~/data --save ~/new.svg",
+        "compare --trials 1k --delays 'w=1 r=file:~/data'; lesson ~/course/script",
+    ];
+    let arguments = ["--latency=file:~/data", "--save=~/new.jsonl", "--data-dir=~/d", "-c", &commands.join("; ")];
+    let output = home.run(&arguments, "count");
+    assert!(!output.contains("KV-E"), "{output}");
+    home.run(&["compare", "--trials", "1k", "--save=~/new.html"], "");
+    for name in ["new.tsv", "new.kvsim", "new.svg", "new.jsonl", "new.html", "d"] {
+        assert!(home.path(name).exists(), "{name}");
+    }
+
+    // The saved script keeps the names as they were typed.
+    fs::remove_file(home.path("new.tsv")).unwrap();
+    let replay = home.run(&["run", "../new.kvsim", "--trust"], "");
+    assert!(replay.contains("loaded 1 key") && !replay.contains("KV-E"), "{replay}");
+    assert_eq!(refusals(&home.run(&["run", SCRIPT], "# with: --latency file:~/data")), 1);
 }

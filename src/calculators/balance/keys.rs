@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -10,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::hashing::KeyLocator;
 use crate::calculators::layout::normalized;
 use crate::calculators::{Pool, QueryContext};
-use crate::command::{CommandError, bulk, escape, units};
+use crate::command::{CommandError, bulk, escape, files, units};
 use crate::types::MAX_VALUE_CAP;
 
 /// The keys to count.
@@ -18,7 +19,7 @@ pub enum KeySource {
     /// `key:000000000000` and so on. With `zipf`, the i-th key counts 1/i^zipf.
     Numbered { count: u64, zipf: Option<f64> },
     /// A file with a key on each line. A tab ends the key, so a file of `dump` will do.
-    File(String),
+    File(PathBuf),
     /// The hashes of the session's keys.
     Session(Vec<u64>),
 }
@@ -37,7 +38,7 @@ impl KeySource {
                 let keys = context.key_sizes()?;
                 KeySource::Session(keys.iter().map(|(token, _)| token.0).collect())
             }
-            Some(text) if let Some(path) = text.strip_prefix("file:") => KeySource::File(path.to_owned()),
+            Some(text) if let Some(path) = files::named_by(text) => KeySource::File(path),
             _ => {
                 let count = |text: &str| units::count(text).filter(|count| (1..=10_000_000_000).contains(count));
                 let count = query.value("--keys", "a number from 1 to 10000M, file:PATH or session", count)?;
@@ -125,9 +126,9 @@ fn numbered(numbers: Range<u64>, zipf: Option<f64>) -> Vec<WeightedHash> {
 }
 
 /// Hands the hashes of a file's keys to `add`, a million at a time, and returns their number.
-fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, CommandError>) -> Result<u64, CommandError> {
+fn read_file(path: &Path, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, CommandError>) -> Result<u64, CommandError> {
     let failure = |problem, remedy| CommandError::File {
-        path: escape::abbreviated(path.as_bytes()),
+        path: escape::abbreviated(path.as_os_str().as_encoded_bytes()),
         problem,
         changed: "nothing was counted".to_owned(),
         remedy,

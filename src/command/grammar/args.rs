@@ -97,7 +97,7 @@ impl Args {
             _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
-        self.files.extend(kind.files(&text).into_iter().map(PathBuf::from));
+        self.files.extend(kind.files(&text));
         Ok(text.into_bytes())
     }
 
