@@ -209,6 +209,8 @@ pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionS
 
 fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let interactive = options.is_interactive();
+    session.has_data_input =
+        matches!(options.input, LineSource::File(_) | LineSource::Text(_)) && !io::stdin().is_terminal();
     let ran = if interactive { prompt::run(&mut session) } else { run_script(&mut session, options, true) };
     // An error goes to `end` too, so that the cluster is closed in every case.
     session.end(ran, interactive)

@@ -309,7 +309,9 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 
 /// Returns a parser of a path. A shell leaves the `~` of `--save=~/a.html` to the program.
 fn path() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().map(expanded)
+    let refusal = "expected a name: standard output cannot be used here";
+    PathBufValueParser::new()
+        .try_map(move |path| if files::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) })
 }
 
 fn expanded(path: PathBuf) -> PathBuf {

@@ -22,7 +22,7 @@ use std::path::Path;
 use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::numbers::{counted, duration_literal};
-use super::response::{LoadProgress, Milestone, ProgressFn, Response};
+use super::response::{DumpSize, LoadProgress, Milestone, ProgressFn, Response};
 use super::{escape, files, units};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
@@ -42,6 +42,8 @@ const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR
 const LINES_PER_REPORT: u64 = 500;
 /// The number of keys between two reports of a `fill` or a `dump`. A shorter one shows no progress bar.
 const KEYS_PER_REPORT: u64 = 2_000;
+/// The limit of `dump -`, which is held in memory.
+const MAX_PRINTED_BYTES: usize = 1 << 30;
 /// The most keys of a `fill`. All keys are in memory.
 const MAX_FILL: usize = 1_000_000;
 
@@ -133,7 +135,7 @@ pub(super) fn load(
 
 /// Reads the keys and values of a file. Holds one line in memory at a time.
 struct PairReader {
-    reader: BufReader<File>,
+    reader: Box<dyn BufRead>,
     max_value: usize,
     line: Vec<u8>,
     pairs: u64,
@@ -237,15 +239,18 @@ fn unreadable(error: &io::Error) -> FileProblem {
     (error.to_string(), "check the name and the permissions")
 }
 
-/// Opens a file, and returns its size too.
-fn open(path: &Path) -> io::Result<(BufReader<File>, u64)> {
+/// Opens a file or standard input. Returns its size too, or 0 if that is unknown.
+fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
+    if files::is_stream(path) {
+        return Ok((Box::new(io::stdin().lock()), 0));
+    }
     let file = File::open(path)?;
     let metadata = file.metadata()?;
     // Some systems open a directory and fail at the first read, with a stranger message.
     if metadata.is_dir() {
         return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
     }
-    Ok((BufReader::new(file), metadata.len()))
+    Ok((Box::new(BufReader::new(file)), metadata.len()))
 }
 
 /// Returns the length of the longest line: a quoted one with each byte written `\xHH`, a TTL, and the marks of Windows.
@@ -287,7 +292,7 @@ fn parse_ttl(rest: &[u8]) -> Result<Option<Time>, &'static str> {
     ttl.map(Some).ok_or("has text after its value that is not a TTL above zero, such as ttl=90s")
 }
 
-/// Writes every key to a new file.
+/// Writes every key to a new file, or for `-` into the response.
 ///
 /// The file gets its name only when it is whole, because a partial dump would be taken for a whole one.
 pub(super) fn dump(
@@ -304,7 +309,8 @@ pub(super) fn dump(
     };
 
     // Checked before the long work too, not only when the file gets its name.
-    if path.symlink_metadata().is_ok() {
+    let is_stream = files::is_stream(path);
+    if !is_stream && path.symlink_metadata().is_ok() {
         return Err(unwritable(ErrorKind::AlreadyExists.into()));
     }
 
@@ -313,13 +319,46 @@ pub(super) fn dump(
         let problem = format!("some keys have no replica that is up (down: {})", skipped.join(", "));
         return Err(failure(&problem, "bring nodes back, or give their keys up with removenode --force"));
     }
+    let notes = skipped_note(&skipped);
+
+    if is_stream {
+        // The reader of a pipe could not tell a partial dump from a whole one, so nothing is printed before the end.
+        let mut lines = Vec::new();
+        let size = write_lines(backend, found, options, progress, |line| {
+            if lines.len() + line.len() > MAX_PRINTED_BYTES {
+                return Err(failure("standard output takes a dump of at most 1 GiB", "name a file"));
+            }
+            lines.extend_from_slice(line);
+            Ok(())
+        })?;
+        return Ok(Response::Dumped { size, lines: Some(lines), notes });
+    }
 
     let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
-    let mut keys = 0;
-    let mut ttls = 0;
-    let mut bytes = 0;
-    let all = found.len() as u64;
-    for (number, key) in (1_u64..).zip(found) {
+    let size = write_lines(backend, found, options, progress, |line| file.write_all(line).map_err(unwritable))?;
+
+    // The content is synced before the file gets its name, or a power loss could leave a partial dump under it.
+    let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
+    file.as_file().sync_all().map_err(unwritable)?;
+    file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
+    let unsynced = |error: io::Error| {
+        CommandError::file(&name, &error.to_string(), "a power loss may remove the file", "check the disk")
+    };
+    files::sync_name(path).map_err(unsynced)?;
+    Ok(Response::Dumped { size, lines: None, notes })
+}
+
+/// Reads each of `keys`, and passes its line to `write`.
+fn write_lines(
+    backend: &mut impl Backend,
+    keys: Vec<Vec<u8>>,
+    options: &RequestOptions,
+    progress: ProgressFn<'_>,
+    mut write: impl FnMut(&[u8]) -> Result<(), CommandError>,
+) -> Result<DumpSize, CommandError> {
+    let mut size = DumpSize::default();
+    let all = keys.len() as u64;
+    for (number, key) in (1_u64..).zip(keys) {
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
@@ -331,21 +370,12 @@ pub(super) fn dump(
         // The key may have expired or been deleted since the scan.
         let Some(value) = read.value else { continue };
         let line = format_line(&key, &value, read.ttl);
-        file.write_all(&line).map_err(unwritable)?;
-        keys += 1;
-        ttls += u64::from(read.ttl.is_some());
-        bytes += line.len() as u64;
+        write(&line)?;
+        size.keys += 1;
+        size.ttls += u64::from(read.ttl.is_some());
+        size.bytes += line.len() as u64;
     }
-
-    // The content is synced before the file gets its name, or a power loss could leave a partial dump under it.
-    let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
-    file.as_file().sync_all().map_err(unwritable)?;
-    file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
-    let unsynced = |error: io::Error| {
-        CommandError::file(&name, &error.to_string(), "a power loss may remove the file", "check the disk")
-    };
-    files::sync_name(path).map_err(unsynced)?;
-    Ok(Response::Dumped { keys, ttls, bytes, notes: skipped_note(&skipped) })
+    Ok(size)
 }
 
 /// Reads every key as [`dump`] does, but writes no file.

@@ -48,7 +48,12 @@ impl FileAccess {
     pub fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
         for path in &parsed.files {
             let is_written = parsed.command.written_file() == Some(path);
-            let checked = if is_written { self.check_create(path) } else { self.check_read(path) };
+            let checked = match (is_stream(path), is_written) {
+                (false, true) => self.check_create(path),
+                (false, false) => self.check_read(path),
+                (true, false) if !matches!(self, FileAccess::Any) => Err("a script may not read standard input"),
+                (true, _) => Ok(()),
+            };
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
             checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", TRUST_HINT))?;
         }
@@ -80,6 +85,11 @@ impl FileAccess {
             Some(_) => Ok(()),
         }
     }
+}
+
+/// Returns true for `-`: standard input for `load`, and standard output for `dump`. Other commands refuse it.
+pub fn is_stream(path: &Path) -> bool {
+    path.as_os_str() == "-"
 }
 
 /// Replaces the `~` of `~/NAME` by the home directory. Other names stay as they are, and so does this one without a home.

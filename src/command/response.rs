@@ -118,8 +118,8 @@ pub enum Response {
     Timing { on: bool },
     /// `history`: numbered lines, oldest first. Empty without a terminal.
     History(Vec<(usize, String)>),
-    /// `dump`. The notes name the nodes that were not asked.
-    Dumped { keys: u64, ttls: u64, bytes: u64, notes: Vec<String> },
+    /// `dump`. The notes name the nodes that were not asked. With `-` as its file, the `lines` are for standard output.
+    Dumped { size: DumpSize, lines: Option<Vec<u8>>, notes: Vec<String> },
     /// `demo` and `lesson`: lines to show as they are
     Demonstrated(Vec<String>),
     /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
@@ -175,6 +175,17 @@ pub struct KeyResult<T> {
     pub result: Result<T, Error>,
 }
 
+/// The size of a dump.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DumpSize {
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of keys that have a TTL.
+    pub ttls: u64,
+    /// The bytes of all lines.
+    pub bytes: u64,
+}
+
 /// The progress of a `load`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoadProgress {
@@ -208,6 +219,15 @@ impl Response {
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Live(answer) => answer.ok(),
             _ => true,
+        }
+    }
+
+    /// Returns the lines of `dump -`. They take the place of the response on standard output.
+    pub fn dumped_lines(&self) -> Option<&[u8]> {
+        match self {
+            Response::Dumped { lines, .. } => lines.as_deref(),
+            Response::Live(answer) => answer.dumped_lines(),
+            _ => None,
         }
     }
 

@@ -12,7 +12,7 @@ use super::spinner::Spinner;
 use crate::command::numbers::{bytes, clock, grouped};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
-use crate::command::{CommandError, Milestone, ParsedCommand, Response};
+use crate::command::{CommandError, Milestone, ParsedCommand, Response, escape};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -79,6 +79,13 @@ impl Printer {
     /// Prints an answer and flushes it, since a program may be waiting for it.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
+        if let Some(lines) = response.dumped_lines() {
+            let escaped = self.answer_style.terminal.then(|| escape_fields(lines));
+            self.write_answer(escaped.as_ref().map_or(lines, String::as_bytes))?;
+            self.answer_as_note(response);
+            return Ok(());
+        }
+
         let bytes = match self.format {
             OutputFormat::Text => text::render(response, self.style()),
             OutputFormat::Json => json::render(command, response),
@@ -261,6 +268,12 @@ fn fitted(style: TextStyle) -> TextStyle {
         Some((_, columns)) => TextStyle { width: columns.into(), ..style },
         None => style,
     }
+}
+
+/// Escapes the lines of a dump for a terminal, apart from their tabs and line ends.
+fn escape_fields(lines: &[u8]) -> String {
+    let escape_line = |line: &[u8]| Vec::from_iter(line.split(|byte| *byte == b'\t').map(escape::escaped)).join("\t");
+    Vec::from_iter(lines.split(|byte| *byte == b'\n').map(escape_line)).join("\n")
 }
 
 #[cfg(test)]

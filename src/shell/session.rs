@@ -16,12 +16,12 @@ use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
 use super::undo::is_inspection;
-use super::{CtrlC, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
+use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
 use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
+use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, files, parse};
 use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
@@ -144,6 +144,8 @@ pub struct Session {
     pub data_dir: Option<PathBuf>,
     /// True if scripts and lessons may use any file.
     pub trusts_scripts: bool,
+    /// True if standard input is a pipe or a file that only `load -` reads.
+    pub has_data_input: bool,
     /// The number of commands and checks that have failed.
     pub failures: u64,
     /// The scripts that `source` is running, the outermost first.
@@ -166,6 +168,7 @@ impl Session {
             save_at_end: None,
             data_dir: None,
             trusts_scripts: false,
+            has_data_input: false,
             failures: 0,
             sourcing: Vec::new(),
             names: KnownNames::default(),
@@ -336,7 +339,9 @@ impl Session {
         {
             return Err(UsageError::NodeOrKey { name }.into());
         }
-        if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command) {
+        if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command)
+            && !files::is_stream(path)
+        {
             save::check_outside(path, self.data_dir.as_deref())?;
         }
 
@@ -359,10 +364,25 @@ impl Session {
             }
             _ => {
                 self.check_exercise_allows(parsed)?;
+                self.check_streams(&parsed.command)?;
                 return context.access.map_or(Ok(()), |access| access.check(parsed));
             }
         };
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
+    }
+
+    /// Refuses `load -` and `dump -` where their stream is in use.
+    fn check_streams(&self, command: &Command) -> Result<(), UsageError> {
+        let (command, place, instead) = match command {
+            Command::Load { path, .. } if files::is_stream(path) && !self.has_data_input => {
+                ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
+            }
+            Command::Dump { path, .. } if files::is_stream(path) && self.output.format == OutputFormat::Json => {
+                ("dump -", "the JSON format", "name a file, or omit --format json")
+            }
+            _ => return Ok(()),
+        };
+        Err(UsageError::NotHere { command, place, instead: instead.to_owned() })
     }
 
     /// Executes a command that is allowed, records it and prints its answer.

@@ -238,3 +238,39 @@ fn tilde_is_the_home_directory() {
     assert!(replay.contains("loaded 1 key") && !replay.contains("KV-E"), "{replay}");
     assert_eq!(refusals(&home.run(&["run", SCRIPT], "# with: --latency file:~/data")), 1);
 }
+
+#[test]
+fn dump_can_be_piped_into_load() {
+    let home = Home::new();
+    let work = home.path("work");
+    // A file of that name is neither read nor in the way.
+    fs::write(work.join("-"), "other\t1\n").unwrap();
+    home.run(&["--data-dir", "d", "-c", r#"put a "\x1b\xff"; put b 2"#], "");
+    let dumped = kvsim(&work).args(["--data-dir", "d", "-c", "dump -"]).output().unwrap();
+    assert_eq!(dumped.stdout, b"a\t\x1b\xff\nb\t2\n");
+    assert!(text(&dumped.stderr).contains("dumped 2 keys"), "{dumped:?}");
+
+    let loaded = kvsim(&work).args(["-c", "load -; put c 3; back; keys"]).write_stdin(dumped.stdout).output().unwrap();
+    assert!(text(&loaded.stdout).contains("\na\nb\nc\n") && text(&loaded.stderr).contains("is a pipe"), "{loaded:?}");
+    assert!(home.run(&["run", SCRIPT], "load ./-; dump -").contains("other\t1\n"));
+}
+
+#[test]
+fn dash_is_refused_where_it_cannot_work() {
+    let home = Home::new();
+    let runs: [(&[&str], &str, &str); 6] = [
+        (&["--format", "json", "-c", "dump -"], "", "omit --format json"),
+        (&["run", "-", "--trust"], "load -\na\t1", "pipe the data into"),
+        (&["--engine", "sim,sim", "-c", "load -"], "a\t1", "pipe the data into"),
+        (&["run", SCRIPT], "load -", "may not read standard input"),
+        (&["--data-dir", "-", "-c", "count"], "", "expected a name"),
+        (&["--save", "-", "-c", "count"], "", "expected a name"),
+    ];
+    for (arguments, script, refusal) in runs {
+        let output = home.run(arguments, script);
+        assert!(output.contains(refusal), "{arguments:?}: {output}");
+    }
+    let others = "save -; source -; lesson -; latency file:-; compare --save -; compare --round-trips -";
+    assert_eq!(home.run(&["-c", others], "").matches("'-' is not a file name").count(), 6);
+    assert!(!home.path("work/-").exists());
+}

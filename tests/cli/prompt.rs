@@ -264,6 +264,17 @@ fn history_persists_across_sessions() {
 }
 
 #[test]
+fn dump_to_the_terminal_is_escaped() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put a \"\\x1b[2J\"; dump -\r").expect("keys");
+    see(&mut terminal, "a\t\\x1b[2J");
+    see(&mut terminal, "dumped 1 key");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
 fn bracketed_paste_runs_each_line() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);

@@ -143,7 +143,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Demonstrated(lines) => json!({ "lines": lines }),
         Response::Benchmarked { ops } => json!({ "ops": ops }),
-        Response::Dumped { keys, ttls, .. } => json!({ "keys": keys, "ttls": ttls }),
+        Response::Dumped { size, .. } => json!({ "keys": size.keys, "ttls": size.ttls }),
         Response::Help(subject) => help(*subject),
     }
 }

@@ -9,7 +9,7 @@ use crate::api::{CheckReport, EventReport, PowerLossReport, ReadReport, WriteRep
 use crate::command::error::CommandError;
 use crate::command::grammar::HelpSubject;
 use crate::command::numbers::{bytes, clock, counted, grouped, precise_clock};
-use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
+use crate::command::response::{DumpSize, KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::wrap::flow;
 use crate::command::{escape, help};
 use crate::types::Time;
@@ -100,7 +100,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
-        Response::Dumped { keys, ttls, bytes, .. } => dumped(out, *keys, *ttls, *bytes),
+        Response::Dumped { size, .. } => dumped(out, *size),
         Response::Help(subject) => help_text(out, *subject),
         Response::Findings(findings) => findings::text(out, findings),
         Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
@@ -124,7 +124,7 @@ fn demonstrated(out: &mut TextWriter, lines: &[String]) {
     }
 }
 
-fn dumped(out: &mut TextWriter, keys: u64, ttls: u64, size: u64) {
+fn dumped(out: &mut TextWriter, DumpSize { keys, ttls, bytes: size }: DumpSize) {
     out.line(&format!("dumped {}, {}", counted(keys, "key"), bytes(size)));
     if ttls > 0 {
         out.dim(&format!("{} with a TTL; the time left counts again from the load", counted(ttls, "key")));
