@@ -2,11 +2,16 @@
 
 use super::layout::default_copies;
 use super::limits::ChoiceLimits;
-use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel, milliseconds_bar, percentiles};
+use super::staleness::{
+    MAX_REPLICAS, Prediction, QuorumTimes, Quorums, ReadStrategy, StalenessModel, milliseconds_bar, percentiles,
+};
 use super::{QueryContext, bar_plot, line_plot, table};
+use crate::api::Fault;
+use crate::api::error::first_names;
+use crate::cluster::{Cluster, ClusterConfig};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings, Plot, Scale};
-use crate::command::numbers::{chance, counted, significant};
+use crate::command::numbers::{chance, counted, duration_literal, significant};
 use crate::protocol::operation::RETRY_EVERY;
 use crate::types::MAX_COPIES;
 
@@ -53,7 +58,15 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         findings.headline +=
             &format!(" The model sends a write once; kvsim resends it after {resend_ms} ms, which can be faster.");
     }
-    findings.headline += &format!(" {}", model.reads.sentence());
+    if model.reads == ReadStrategy::Needed && rows.iter().any(|row| row.read.quantile(0.999) > resend_ms) {
+        findings.headline += &format!(" Even with --hedge off, kvsim resends a read after {resend_ms} ms.");
+    }
+    findings.headline += &format!(" {}", model.reads.sentence(context.cluster));
+    if let Some(cluster) = context.cluster
+        && let ignored @ [_, ..] = &ignored_settings(cluster, &rows)[..]
+    {
+        findings.headline += &format!(" The model leaves out this session's {}.", first_names(ignored, MAX_IGNORED));
+    }
 
     findings.fields = [model.fields(), vec![("within_ms", ms.into())]].concat();
     findings.remarks.extend([
@@ -63,6 +76,30 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         model.remark(),
     ]);
     Ok(findings)
+}
+
+/// Returns the settings and faults of a session that can make its requests differ from the `rows`.
+fn ignored_settings(cluster: &Cluster, rows: &[QuorumTimes<'_>]) -> Vec<String> {
+    let (config, usual) = (cluster.config(), ClusterConfig::default());
+    let mut ignored = Vec::new();
+    // The other flags of busy nodes need this one.
+    ignored.extend(config.capacity.map(|capacity| format!("--capacity {}", capacity.rate)));
+    if config.resends.budget != usual.resends.budget {
+        ignored.push("--resend-budget".to_owned());
+    }
+    if config.sync != usual.sync {
+        ignored.push(format!("--sync {}", config.sync.name()));
+    }
+    let timeout_ms = config.timeout.0 as f64 / 1_000.0;
+    if rows.iter().any(|row| row.read.quantile(0.999).max(row.write.quantile(0.999)) > timeout_ms) {
+        ignored.push(format!("--timeout {}", duration_literal(config.timeout)));
+    }
+
+    // The model has the session's latency.
+    let faults = cluster.world().faults().into_iter().filter(|fault| !matches!(fault, Fault::Latency(_)));
+    ignored.extend(faults.map(|fault| fault.to_string()));
+    ignored.extend(cluster.world().down_nodes().into_iter().map(|node| format!("dead node {node}")));
+    ignored
 }
 
 /// Sets the safe choice against the fastest one.
@@ -142,3 +179,6 @@ fn latency_plot(prediction: &Prediction) -> Plot {
     let writes = (1..).zip(writes).map(|(w, times)| milliseconds_bar(format!("write, W={w}"), times.quantile(0.999)));
     bar_plot(&format!("latency at p99.9, N={n}"), reads.chain(writes).collect(), None)
 }
+
+/// The most settings and faults that a headline names.
+const MAX_IGNORED: usize = 6;

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::distribution::{Distribution, TimeCounter};
 use super::{Pool, QueryContext};
 use crate::api::latency::Latency;
+use crate::cluster::Cluster;
 use crate::cluster::delays::Delays;
 use crate::command::findings::Figure;
 use crate::command::numbers::{chance, counted, grouped, significant};
@@ -71,14 +72,20 @@ pub enum ReadStrategy {
 impl ReadStrategy {
     const KVSIM: ReadStrategy = ReadStrategy::Hedge(WIDEN_AFTER);
 
+    /// Returns the strategy of the session, which follows from its `--hedge`; without a session, kvsim's default.
+    fn of(cluster: Option<&Cluster>) -> ReadStrategy {
+        let Some(cluster) = cluster else { return ReadStrategy::KVSIM };
+        cluster.config().resends.hedge.map_or(ReadStrategy::Needed, ReadStrategy::Hedge)
+    }
+
     /// Reads `--reads`.
-    fn read(query: &Query) -> Result<ReadStrategy, UsageError> {
-        let given = query.value("--reads", "all, needed or hedge:D (hedge:10ms)", |text| match text {
+    fn read(context: &QueryContext<'_>) -> Result<ReadStrategy, UsageError> {
+        let given = context.query.value("--reads", "all, needed or hedge:D (hedge:10ms)", |text| match text {
             "all" => Some(ReadStrategy::All),
             "needed" => Some(ReadStrategy::Needed),
             _ => units::duration(text.strip_prefix("hedge:")?).map(ReadStrategy::Hedge),
         })?;
-        Ok(given.unwrap_or(ReadStrategy::KVSIM))
+        Ok(given.unwrap_or(ReadStrategy::of(context.cluster)))
     }
 
     /// Returns the strategy as `--reads` takes it.
@@ -91,13 +98,17 @@ impl ReadStrategy {
     }
 
     /// Returns the strategy as a sentence for a headline.
-    pub fn sentence(self) -> String {
+    pub fn sentence(self, cluster: Option<&Cluster>) -> String {
         let asked = match self {
             ReadStrategy::All => "all N replicas at once".to_owned(),
             ReadStrategy::Needed => "only R replicas".to_owned(),
             ReadStrategy::Hedge(after) => format!("R replicas, and all after {} ms", after.0 as f64 / 1_000.0),
         };
-        let own = if self == ReadStrategy::KVSIM { ", as in kvsim" } else { "" };
+        let own = match self {
+            _ if self != ReadStrategy::of(cluster) => "",
+            ReadStrategy::KVSIM => ", as in kvsim",
+            _ => ", as in this session",
+        };
         format!("A read asks {asked}{own} (--reads {}).", self.flag())
     }
 }
@@ -156,7 +167,7 @@ impl StalenessModel {
         }
 
         let trials = query.count("--trials", 1_000..=1_000_000_000)?.unwrap_or(1_000_000);
-        Ok(StalenessModel { delays, name, reads: ReadStrategy::read(query)?, trials, seed: context.seed })
+        Ok(StalenessModel { delays, name, reads: ReadStrategy::read(context)?, trials, seed: context.seed })
     }
 
     /// Returns the inputs for JSON.

@@ -123,3 +123,16 @@ fn plan_says_that_it_misses_the_keys_of_dead_nodes() {
     assert!(plan("kill node1; kill node2").contains(remark));
     assert!(plan("kill node1; kill node2; kill node3").contains("no node that is up holds a key\nhint: restart node1"));
 }
+
+#[test]
+fn compare_names_what_it_leaves_out_of_the_session() {
+    let headline = |commands: &str, flags: &[&str]| {
+        let (answers, _) = crate::cli::json(&format!("{commands}; compare --trials 1k"), flags);
+        answers.last().and_then(|answer| answer["answer"].as_str()).unwrap_or_default().to_owned()
+    };
+    assert!(headline("latency const:2", &[]).ends_with("(--reads hedge:10ms)."));
+    let flags = ["--capacity", "100", "--resend-budget", "off", "--sync", "always", "--timeout", "1ms"];
+    let said = headline("slow node1 10x; kill node2", &flags);
+    let ignored = "--capacity 100, --resend-budget, --sync always, --timeout 1ms, slow node1 10x, dead node node2.";
+    assert!(said.ends_with(ignored), "{said}");
+}

@@ -178,3 +178,18 @@ fn trial_count_limits_reported_precision() {
         assert!(findings.tables[0].rows[0].iter().any(|cell| cell.text == bound), "{trials}");
     }
 }
+
+#[test]
+fn reads_follow_the_hedge_of_the_session() {
+    for (hedge, reads) in [(None, "needed"), (Some(Time(3_000)), "hedge:3ms")] {
+        let mut config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
+        config.resends.hedge = hedge;
+        let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let line = "compare --trials 1k --latency mix:90%const:1+10%const:100";
+        let findings = ask_about(&cluster, line);
+        let given = ask(&format!("{line} --reads {reads}")).unwrap();
+        assert_eq!(numbers(&findings.tables[0], "read_p99_ms"), numbers(&given.tables[0], "read_p99_ms"));
+        assert!(findings.headline.ends_with(&format!("as in this session (--reads {reads}).")), "{findings:?}");
+        assert_eq!(findings.headline.contains("resends a read"), hedge.is_none());
+    }
+}

@@ -306,7 +306,7 @@ pub static SPECS: &[Spec] = &[
             LATENCY,
             ROUND_TRIPS,
             DELAYS,
-            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); the default is hedge:10ms, as in kvsim"),
+            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); the default is hedge:10ms, as in kvsim, or the session's --hedge"),
             setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's; with a limit, 1 to 5, or up to 2K + 1 for --survive K)"),
             setting("--within", "D", "counts fresh and stale reads this long after a write (0ms)"),
             setting("--read-p999", "D", "limit: 999 of 1,000 reads take at most this long"),
