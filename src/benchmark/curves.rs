@@ -58,7 +58,13 @@ impl Experiment<'_> {
 
         let mut points = Vec::new();
         for nodes in sizes {
-            points.push((nodes, self.saturate(nodes)?));
+            let run = self.saturate(nodes)?;
+            let is_last = run.is_at_client_limit();
+            points.push((nodes, run));
+            // From here on the curve would be flat, as if further nodes added nothing.
+            if is_last {
+                break;
+            }
         }
         let rows = points.iter().map(|(nodes, run)| {
             let per_node = Figure::number("per_node", "per\nnode", run.goodput() / *nodes as f64);
@@ -67,8 +73,8 @@ impl Experiment<'_> {
         let curve = points.iter().map(|(nodes, run)| (*nodes as f64, run.goodput())).collect();
         let plot = plot(["requests per second", "nodes"], Scale::Linear, vec![(String::new(), curve)]);
 
-        let throughput = points.last().map_or(0.0, |(_, run)| run.goodput());
-        let mut findings = self.findings(self.throughput_of(most, throughput) + ".", rows.collect(), plot);
+        let headline = points.last().map(|(nodes, run)| throughput_of(*nodes, run)).unwrap_or_default();
+        let mut findings = self.findings(headline, rows.collect(), plot);
         findings
             .remarks
             .insert(0, "A put needs all its replicas, so nodes add little until they outnumber those.".to_owned());
@@ -108,7 +114,7 @@ impl Experiment<'_> {
         let curves = vec![curve("p50", |run| run.p50), curve("p99", |run| run.p99)];
         let plot = plot(["latency of successes, in ms", "offered requests per second"], Scale::Log, curves);
 
-        let headline = self.throughput_of(nodes, saturated.goodput()) + ".";
+        let headline = throughput_of(nodes, &saturated);
         let mut findings = self.findings(headline, rows.collect(), plot);
         let each = counted(REQUESTS_PER_LOAD, "request");
         findings
@@ -153,15 +159,6 @@ impl Experiment<'_> {
         Err(StorageError::Interrupted.into())
     }
 
-    fn throughput_of(&self, nodes: usize, throughput: f64) -> String {
-        let verb = if nodes == 1 { "serves" } else { "serve" };
-        format!(
-            "{} {verb} about {} requests per second",
-            plural(nodes, "simulated node"),
-            grouped(throughput.round() as u64)
-        )
-    }
-
     fn findings(&self, headline: String, rows: Vec<Vec<Figure>>, plot: Plot) -> Findings {
         let Settings { copies, level, keys, value_bytes, .. } = *self.settings;
         let assumptions = format!(
@@ -175,6 +172,22 @@ impl Experiment<'_> {
         );
         let tables = vec![FigureTable { field: "rows", title: String::new(), key_columns: 1, rows }];
         Findings { headline, tables, plots: vec![plot], remarks: vec![assumptions], ..Findings::default() }
+    }
+}
+
+/// Says what `nodes` nodes have served in a `run` that was meant to saturate them.
+fn throughput_of(nodes: usize, run: &LoadInterval) -> String {
+    let subject = format!("{} {}", plural(nodes, "simulated node"), if nodes == 1 { "serves" } else { "serve" });
+    let rate = grouped(run.goodput().round() as u64);
+    if run.is_at_client_limit() {
+        format!(
+            "{subject} at least {rate} requests per second. The curve ends there, at the limit of the simulated clients; \
+             a lower --capacity shows the limit of the nodes."
+        )
+    } else if utilisation(run) < BUSY {
+        format!("{subject} at least {rate} requests per second. No node was fully busy, so their limit may be higher.")
+    } else {
+        format!("{subject} about {rate} requests per second.")
     }
 }
 
@@ -201,7 +214,7 @@ fn idle_nodes_remark<'a>(mut runs: impl Iterator<Item = &'a LoadInterval>) -> Op
         "Where no node is near 100 % busy, the limit is elsewhere: dropped requests, or the clients, which send at most \
          {rate} per second."
     );
-    runs.any(|run| utilisation(run) < 0.9).then_some(remark)
+    runs.any(|run| utilisation(run) < BUSY).then_some(remark)
 }
 
 /// `labels` are those of the vertical and the horizontal axis.
@@ -210,6 +223,8 @@ fn plot(labels: [&str; 2], scale: Scale, curves: Vec<(String, Vec<(f64, f64)>)>)
     Plot::Lines { title, x_label, scales: (Scale::Linear, scale), curves, bands: Vec::new() }
 }
 
+/// The utilisation from which a node counts as the limit of a run.
+const BUSY: f64 = 0.9;
 /// The offered loads, as shares of the most that the cluster serves.
 const LOADS: [f64; 8] = [0.1, 0.3, 0.5, 0.7, 0.8, 0.9, 0.95, 1.05];
 /// A hundred of them are above the 99th percentile.
@@ -221,3 +236,27 @@ const QUEUED_WORK: Time = Time(10_000);
 /// The bounds of a run. The first requests must be a small part of it, and idle nodes cost time too.
 const MIN_DURATION: Time = Time(500_000);
 const MAX_DURATION: Time = Time(60 * Time::SECOND.0);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::NodeUtilisation;
+
+    #[test]
+    fn headline_tells_whose_limit_it_is() {
+        let headline = |requests, utilisation| {
+            let busiest = Some(NodeUtilisation { node: "node1".to_owned(), utilisation, queue: 0 });
+            let run = LoadInterval {
+                to: Time::SECOND,
+                offered: requests,
+                successes: requests,
+                busiest,
+                ..Default::default()
+            };
+            throughput_of(6, &run)
+        };
+        assert_eq!(headline(2_000, 0.99), "6 simulated nodes serve about 2,000 requests per second.");
+        assert!(headline(2_000, 0.5).contains("at least 2,000 requests per second. No node was fully busy"));
+        assert!(headline(99_000, 0.95).contains("the limit of the simulated clients"));
+    }
+}

@@ -150,6 +150,18 @@ fn curves_follow_from_the_capacity() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn curve_ends_at_the_limit_of_the_clients() {
+    let folder = tempfile::tempdir().unwrap();
+    let curve = parsed(&text(&benchmark(folder.path(), "--format json --curve nodes --capacity 1M").stdout));
+    assert_eq!(curve["rows"].as_array().unwrap().len(), 1, "{curve}");
+    assert!(curve["answer"].as_str().unwrap().starts_with("1 simulated node serves at least"), "{curve}");
+
+    let clients = crate::cli::run("latency const:0; clients 100 --for 50ms; advance 1s", &["--nodes", "1"]);
+    assert!(text(&clients.stdout).contains("simulated clients send at most"), "{clients:?}");
+}
+
+#[test]
 fn invalid_arguments_exit_2() {
     let folder = tempfile::tempdir().unwrap();
     for arguments in [

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::OperationMetrics;
+use crate::api::workload::MAX_RATE;
 use crate::types::{Level, Time, named_enum};
 
 /// The workload of clients.
@@ -171,6 +172,11 @@ impl LoadInterval {
     /// Returns the successes per second.
     pub fn goodput(&self) -> f64 {
         self.per_second(self.successes)
+    }
+
+    /// Returns true if simulated clients have sent nearly as many requests as they can, whatever the nodes could serve.
+    pub fn is_at_client_limit(&self) -> bool {
+        self.per_second(self.offered) >= 0.95 * MAX_RATE as f64
     }
 }
 

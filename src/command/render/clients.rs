@@ -2,6 +2,7 @@
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
+use crate::api::workload::MAX_RATE;
 use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
@@ -79,6 +80,13 @@ fn caveats(out: &mut TextWriter, report: &ClientsReport) {
             "{} of the reads found no value; to write all keys first: {load}",
             share(report.empty_reads, reads)
         ));
+    }
+    if out.base == TimeBase::Virtual
+        && matches!(report.options.load, Load::Clients(_))
+        && report.total.is_at_client_limit()
+    {
+        let rate = grouped(MAX_RATE as u64);
+        out.line(&format!("simulated clients send at most {rate} requests per second; the nodes may serve more"));
     }
     if report.unsent > 0 {
         let requests = counted(report.unsent, "request");
