@@ -64,20 +64,6 @@ pub(super) fn share(part: u64, whole: u64) -> String {
     percent(part as f64 / whole as f64)
 }
 
-/// Formats ratios as percentages whose sum is exact: the largest remainders are rounded up (Hamilton's method).
-pub(super) fn shares(ratios: &[f64]) -> Vec<String> {
-    let exact: Vec<f64> = ratios.iter().map(|ratio| ratio * 1000.0).collect();
-    let mut tenths: Vec<i64> = exact.iter().map(|tenths| tenths.floor() as i64).collect();
-    let missing = exact.iter().sum::<f64>().round() as i64 - tenths.iter().sum::<i64>();
-
-    let mut order: Vec<usize> = (0..exact.len()).collect();
-    order.sort_by(|a, b| exact[*b].fract().total_cmp(&exact[*a].fract()));
-    for index in order.into_iter().take(usize::try_from(missing).unwrap_or(0)) {
-        tenths[index] += 1;
-    }
-    tenths.into_iter().map(|tenths| format!("{}.{} %", tenths / 10, tenths % 10)).collect()
-}
-
 /// Formats a size in powers of 1,000: `718 bytes`, `20 KB`, `1.2 MB`. A unit ends where rounding would reach the next.
 pub fn bytes(number: u64) -> String {
     match number {

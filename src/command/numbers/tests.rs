@@ -22,20 +22,6 @@ fn formats_sizes_and_times() {
 }
 
 #[test]
-fn shares_add_up() {
-    assert_eq!(shares(&[1.0 / 3.0; 3]), ["33.4 %", "33.3 %", "33.3 %"]);
-    assert_eq!(shares(&[0.2855, 0.2855, 0.429]), ["28.6 %", "28.5 %", "42.9 %"]);
-    assert_eq!(shares(&[0.0, 0.0]), ["0.0 %", "0.0 %"]);
-    assert_eq!(shares(&[]), Vec::<String>::new());
-    for nodes in 1..60 {
-        let whole: f64 = (1..=nodes).map(f64::from).sum();
-        let ratios: Vec<f64> = (1..=nodes).map(|node| f64::from(node) / whole).collect();
-        let tenths: u32 = shares(&ratios).iter().map(|s| s.replace([' ', '%', '.'], "").parse::<u32>().unwrap()).sum();
-        assert_eq!(tenths, 1_000, "{nodes} nodes");
-    }
-}
-
-#[test]
 fn undefined_ratio_is_zero_percent() {
     assert_eq!(share(0, 0), "0.0 %");
     assert_eq!(share(2_154, 9_000), "23.9 %");

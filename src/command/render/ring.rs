@@ -5,7 +5,7 @@
 use super::TextWriter;
 use crate::api::{OwnerReport, Placement, RingReport};
 use crate::command::escape;
-use crate::command::numbers::{counted, shares, significant};
+use crate::command::numbers::{counted, percent, significant};
 use crate::command::wrap::{clipped, widest};
 use crate::types::Key;
 
@@ -63,7 +63,7 @@ fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
     }
 
     let largest = ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max);
-    let percentages = shares(&Vec::from_iter(ring.owners.iter().map(|owner| owner.primary)));
+    let percentages = ring.owners.iter().map(|owner| percent(owner.primary));
     let rows = Vec::from_iter(ring.owners.iter().zip(percentages).filter(|(owner, _)| is_shown(ring, owner, replicas)));
     for (owner, share) in &rows {
         let bars = "█".repeat((owner.primary / largest * bar.saturating_sub(1) as f64).ceil() as usize);

@@ -3,7 +3,7 @@
 use super::{TextWriter, nodes};
 use crate::api::{CopyState, NodeReport, ReplicaCopy, StatsReport};
 use crate::command::escape;
-use crate::command::numbers::{counted, grouped, shares};
+use crate::command::numbers::{counted, grouped, percent};
 use crate::command::wrap::{flow, widest};
 
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
@@ -46,8 +46,7 @@ fn number_columns(stats: &StatsReport) -> Vec<Vec<String>> {
 
     let mut columns = vec![column("copies", copies), column("primary for", primaries)];
     if !stats.is_partial {
-        let ratios: Vec<f64> = stats.nodes.iter().map(|node| node.share).collect();
-        columns.push(column("primary share", shares(&ratios)));
+        columns.push(column("primary share", stats.nodes.iter().map(|node| percent(node.share))));
     }
     columns
 }
