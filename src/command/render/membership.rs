@@ -15,7 +15,7 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     }
     if let Some(NoLeaderReason { why, remedy }) = &report.absence {
         out.lead(&format!("no leader: {why}"));
-        out.line("nodes cannot join or leave now; reads and writes need no leader");
+        out.line("a ring change has to wait for a leader; reads and writes need none");
         out.line(remedy);
     }
 
