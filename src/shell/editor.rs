@@ -1,8 +1,8 @@
 //! The line editor, with history, completion and hints. It reads the prompt's lines, and the answers to questions.
 
 use std::borrow::Cow;
-use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::io::{IsTerminal, Read, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
 use anstyle::Style;
@@ -18,7 +18,7 @@ use super::complete::{self, KnownNames};
 use super::demo::NextChapter;
 use super::{CtrlC, is_on_terminal};
 use crate::command::grammar::ArgKind;
-use crate::command::split;
+use crate::command::{escape, files, split};
 
 pub const PROMPT: &str = "kvsim> ";
 /// The hint on every further line of a quote.
@@ -34,6 +34,8 @@ pub struct LineEditor {
     config: Config,
     has_color: bool,
     history_file: Option<PathBuf>,
+    /// True once the user has been told that the file cannot be written.
+    has_warned: bool,
     interrupt: CtrlC,
 }
 
@@ -49,10 +51,11 @@ impl LineEditor {
         let mut editor = Editor::with_config(config.clone())?;
         let history_file = history_file();
         if let Some(path) = &history_file {
-            // The prompt works without its history too.
+            // The prompt works without its history too. The first line that cannot be saved reports the problem.
+            let _ = create_private(path).and_then(|()| make_utf8(path));
             let _ = editor.load_history(path);
         }
-        Ok(LineEditor { editor, config, has_color, history_file, interrupt })
+        Ok(LineEditor { editor, config, has_color, history_file, has_warned: false, interrupt })
     }
 
     /// Returns an editor for questions outside the prompt, if there is a terminal.
@@ -62,7 +65,14 @@ impl LineEditor {
         }
         let config = Config::default();
         let editor = Editor::with_config(config.clone()).ok()?;
-        Some(LineEditor { editor, config, has_color: false, history_file: None, interrupt: CtrlC::default() })
+        Some(LineEditor {
+            editor,
+            config,
+            has_color: false,
+            history_file: None,
+            has_warned: false,
+            interrupt: CtrlC::default(),
+        })
     }
 
     /// Reads a line of commands. TAB completes the grammar's words, files, and `names`.
@@ -71,14 +81,16 @@ impl LineEditor {
         self.editor.readline(prompt)
     }
 
-    /// Adds a line to the history and to its file.
-    pub fn add_to_history(&mut self, line: &str) -> rustyline::Result<()> {
+    /// Adds a line to the history and to its file. Returns a note for the user, the first time that the file fails.
+    pub fn add_to_history(&mut self, line: &str) -> rustyline::Result<Option<String>> {
         if self.editor.add_history_entry(line)?
             && let Some(path) = &self.history_file
+            && let Err(error) = create_private(path).map_err(Into::into).and_then(|()| self.editor.append_history(path))
+            && !mem::replace(&mut self.has_warned, true)
         {
-            let _ = self.editor.append_history(path);
+            return Ok(Some(format!("the history is not saved in {}: {error}", escape::path(path))));
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Drops the input that has been read ahead. rustyline has no call for that, so a new editor takes the history over.
@@ -154,22 +166,43 @@ fn after_prompt(line: &str) -> Option<&str> {
     line.strip_prefix(PROMPT).or_else(in_transaction)
 }
 
-/// Creates `$XDG_STATE_HOME/kvsim/history`, readable by its owner only. Returns `None` if that fails.
+/// Returns `$XDG_STATE_HOME/kvsim/history`, or `None` if the user has no such directory.
 fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let state_home = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    let directory = state_home.join("kvsim");
-    fs::create_dir_all(&directory).ok()?;
+    Some(state_home.join("kvsim/history"))
+}
 
-    let path = directory.join("history");
+/// Creates a file unless it exists, and makes it readable by its owner only.
+fn create_private(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(files::parent(path))?;
     let mut options = fs::OpenOptions::new();
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.append(true).create(true).open(&path).ok()?;
+    options.append(true).create(true).open(path)?;
     // The mode above applies only to a new file.
     #[cfg(unix)]
-    fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).ok()?;
-    Some(path)
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+    Ok(())
+}
+
+/// Replaces the bytes of the history that are not UTF-8. With one of them, rustyline neither reads on nor saves a line.
+fn make_utf8(path: &Path) -> io::Result<()> {
+    let mut file = fs::OpenOptions::new().read(true).write(true).open(path)?;
+    // A device may never end.
+    if !file.metadata()?.is_file() {
+        return Ok(());
+    }
+    // Other sessions take the same lock to add a line.
+    file.lock()?;
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    if let Cow::Owned(text) = String::from_utf8_lossy(&bytes) {
+        // The text is no shorter than the bytes, so it covers them.
+        file.rewind()?;
+        file.write_all(text.as_bytes())?;
+    }
+    Ok(())
 }
 
 /// The editor's source of completions and hints.

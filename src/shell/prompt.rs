@@ -45,7 +45,9 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
             continue;
         }
         // Each line is saved before it runs, since the program may be ended during the command.
-        editor.add_to_history(&line)?;
+        if let Some(note) = editor.add_to_history(&line)? {
+            session.output.note(&note);
+        }
 
         // The session borrows the editor for its questions.
         session.editor = Some(editor);

@@ -264,6 +264,32 @@ fn history_persists_across_sessions() {
 }
 
 #[test]
+fn history_survives_a_byte_that_is_not_utf8() {
+    let folder = temporary();
+    let file = folder.path().join("kvsim/history");
+    fs::create_dir(folder.path().join("kvsim")).expect("a directory");
+    fs::write(&file, b"#V2\nput caf\xe9 1\nget cafe\n").expect("a file");
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("history\r").expect("keys");
+    see(&mut terminal, "2  get cafe");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+    assert!(fs::read_to_string(file).expect("the history").contains(" 1\nget cafe\nhistory\n"));
+}
+
+#[test]
+fn unwritable_history_is_reported() {
+    let folder = temporary();
+    fs::create_dir_all(folder.path().join("kvsim/history")).expect("a directory in its place");
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "the history is not saved");
+    see(&mut terminal, "0 keys");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
 fn dump_to_the_terminal_is_escaped() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
