@@ -383,10 +383,15 @@ impl RingPlan {
         let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
             balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
         };
+        let mut report = tracker.with_transfers(PairReport::all(&moved, label), topology.epoch());
+        if topology.ring().ranges().any(|(_, owners)| !owners.as_slice().iter().any(|node| is_up(*node))) {
+            let loss = if joins { "" } else { "; removing all replicas of a key loses it" };
+            report.notes.push(format!("no figure counts the keys whose replicas are all down{loss}"));
+        }
         Ok(RingPlan {
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
-            change: tracker.with_transfers(PairReport::all(&moved, label), topology.epoch()),
+            change: report,
             members,
             balance_before: balance_of(before, &stored.copies),
             balance_after: balance_of(&after, &copies_by_node(&stored.keys, &ring, usize::MAX)),

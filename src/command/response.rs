@@ -235,6 +235,7 @@ impl Response {
     pub fn notes(&self) -> &[String] {
         match self {
             Response::NodeAdded(report) | Response::NodeRemoved(report) => &report.notes,
+            Response::Planned(plan) => &plan.change.notes,
             Response::Restarted(report) => &report.notes,
             Response::Faulted(report) => &report.notes,
             Response::Healed(report) => &report.notes,

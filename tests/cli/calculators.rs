@@ -136,3 +136,11 @@ fn compare_names_what_it_leaves_out_of_the_session() {
     let ignored = "--capacity 100, --resend-budget, --sync always, --timeout 1ms, slow node1 10x, dead node node2.";
     assert!(said.ends_with(ignored), "{said}");
 }
+
+#[test]
+fn plan_mentions_keys_without_a_live_replica() {
+    for (replicas, is_mentioned) in [("1", true), ("2", false)] {
+        let output = crate::cli::run("fill 20; kill node1; plan removenode node1", &["--replicas", replicas]);
+        assert_eq!(crate::cli::text(&output.stdout).contains("replicas are all down"), is_mentioned, "{output:?}");
+    }
+}
