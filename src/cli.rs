@@ -120,9 +120,11 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
 /// Returns an argument as the prompt takes it. A flag stays bare: in quotes, the prompt would take it for a value.
 fn prompt_word(word: &OsString) -> String {
     let bytes = word.as_encoded_bytes();
-    match bytes.strip_prefix(b"--") {
-        Some(flag) if flag.first().is_some_and(u8::is_ascii_alphabetic) => format!("--{}", escape::word(flag)),
-        _ => escape::word(bytes),
+    let (dashes, name) = bytes.split_at(bytes.iter().take(2).take_while(|byte| **byte == b'-').count());
+    if name.first().is_some_and(u8::is_ascii_alphabetic) {
+        escape::escaped(dashes) + &escape::word(name)
+    } else {
+        escape::word(bytes)
     }
 }
 

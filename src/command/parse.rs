@@ -57,26 +57,38 @@ fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
     let meant = command.map(|command| {
         // `add node node4` becomes `addnode node4`: the word `node` is part of the command already.
         let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
-        let words = arguments.map(|word| escape::word(&word.bytes));
-        let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
-        if line.len() <= MAX_REPEATED { line } else { command.to_owned() }
+        suggestion(command, arguments.cloned())
     });
     UsageError::UnknownCommand { typed, meant }
 }
 
+/// Returns `command` with the `arguments`, or only its name if that line is long or would not parse.
+fn suggestion(command: &str, arguments: impl Iterator<Item = Word>) -> String {
+    let name = Word { bytes: command.into(), quoted: false };
+    let words: Vec<Word> = std::iter::once(name).chain(arguments).collect();
+    let line = joined(&words);
+    if line.len() <= MAX_REPEATED && parse(Statement { words, commented: false }).is_ok() {
+        line
+    } else {
+        command.to_owned()
+    }
+}
+
 /// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
 fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
-    let first = if typed == "kvsim" { None } else { Some(typed.clone()) };
-    let words: Vec<_> = first.into_iter().chain(arguments.iter().map(|word| escape::word(&word.bytes))).collect();
-    let mut line = words.join(" ");
-    if line.len() > MAX_REPEATED {
-        line = "..".to_owned();
+    let first = (typed != "kvsim").then(|| Word { bytes: typed.clone().into(), quoted: false });
+    let words: Vec<Word> = first.into_iter().chain(arguments.iter().cloned()).collect();
+    if let Some(command) = words.first().map(Word::as_typed).filter(|word| grammar::find(word).is_some()) {
+        return UsageError::UnknownCommand { typed, meant: Some(suggestion(&command, words.into_iter().skip(1))) };
     }
 
-    match words.first().and_then(|word| grammar::find(word)) {
-        Some(_) => UsageError::UnknownCommand { typed, meant: Some(line) },
-        None => UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() },
-    }
+    let line = joined(&words);
+    let line = if line.len() <= MAX_REPEATED { &line } else { ".." };
+    UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() }
+}
+
+fn joined(words: &[Word]) -> String {
+    words.iter().map(Word::as_typed).collect::<Vec<_>>().join(" ")
 }
 
 /// The longest line that a suggestion repeats.

@@ -22,6 +22,14 @@ pub struct Word {
     pub quoted: bool,
 }
 
+impl Word {
+    /// Returns the word in a form that reads back the same. A flag stays a flag.
+    pub fn as_typed(&self) -> String {
+        let plain = escape::escaped(&self.bytes);
+        if self.quoted || plain.as_bytes() != self.bytes { escape::word(&self.bytes) } else { plain }
+    }
+}
+
 /// The words up to a `;`, a newline or the end of the line. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Statement {

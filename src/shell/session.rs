@@ -291,7 +291,7 @@ impl Session {
     /// Runs a command, or an input to the lesson. Returns the errors of the lesson and of the output; prints the
     /// others.
     fn run_statement(&mut self, statement: Statement, context: LineContext) -> Result<Flow, CommandError> {
-        let text = statement.words.iter().map(as_typed).collect::<Vec<_>>().join(" ");
+        let text = statement.words.iter().map(Word::as_typed).collect::<Vec<_>>().join(" ");
         match context.origin {
             LineOrigin::Answer if !self.skip_to_exercise()? => return Ok(Flow::Exit),
             LineOrigin::User | LineOrigin::Page if let Some(input) = self.lesson_input(&text) => {
@@ -586,10 +586,4 @@ impl Session {
 /// Returns true for a command that makes sense only for a person at a terminal.
 fn needs_terminal(ParsedCommand { spec, command, .. }: &ParsedCommand) -> bool {
     ["demo", "benchmark", "history", "timing", "exit"].contains(&spec.name) || matches!(command, Command::ClearScreen)
-}
-
-/// Returns a word in a form that reads back the same.
-fn as_typed(word: &Word) -> String {
-    let plain = escape::escaped(&word.bytes);
-    if word.quoted || plain.as_bytes() != word.bytes { escape::word(&word.bytes) } else { plain }
 }

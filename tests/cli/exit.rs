@@ -478,3 +478,9 @@ fn only_failed_writes_say_nothing_changed() {
         assert_eq!((count(reads), count(&format!("{reads}; {write}"))), (before, before + 1), "{trouble}");
     }
 }
+
+#[test]
+fn hint_for_a_prompt_command_keeps_its_flags() {
+    let output = kvsim(&std::env::temp_dir()).args(["get", "a", "-q", "--via", "node1"]).output().expect("the program");
+    assert!(text(&output.stderr).contains("kvsim -c 'get a -q --via node1'"), "{output:?}");
+}

@@ -124,3 +124,19 @@ fn count_may_have_thousands_separators() {
     assert_eq!(shown("fill 1,000"), shown("fill 1000"));
     assert_ne!(shown("fill 10,00"), shown("fill 1000"));
 }
+
+#[test]
+fn suggested_line_parses() {
+    let suggestions = [
+        ("status --as n", "nodes"),
+        ("membrs --as n", "members --as n"),
+        ("pt a '--b' --ttl=5s", "put a \"--b\" --ttl=5s"),
+        ("fetch a -q", "get a -q"),
+        ("kvsim compare --trials 1k", "compare --trials 1k"),
+        ("kvsim demo --no-pause", "demo"),
+    ];
+    for (typed, expected) in suggestions {
+        let Err(UsageError::UnknownCommand { meant: Some(meant), .. }) = parsed(typed) else { panic!("{typed}") };
+        assert!(meant == expected && parsed(&meant).is_ok(), "{typed}: {meant}");
+    }
+}
