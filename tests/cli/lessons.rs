@@ -88,6 +88,18 @@ fn builtin_solutions_complete_lessons() {
     }
 }
 
+/// Time stands still at the prompt. A student who follows a hint without that step sees nothing happen.
+#[test]
+fn hints_name_the_advance_of_their_solution() {
+    for step in lessons().iter().flat_map(|lesson| &lesson.steps) {
+        if let ChapterStep::Exercise(exercise) = step
+            && exercise.solution.iter().any(|line| line.contains("advance"))
+        {
+            assert!(exercise.hint.contains("advance"), "{}", exercise.hint);
+        }
+    }
+}
+
 /// A clock that is seconds ahead loses no write: the later write gets a higher version.
 #[test]
 fn large_skew_does_not_solve_lost_write_exercise() {
