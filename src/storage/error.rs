@@ -155,7 +155,6 @@ impl StorageError {
     }
 
     /// Describes the error for a user.
-    #[expect(clippy::too_many_lines, reason = "one arm for each variant")]
     pub fn diagnostic(&self) -> Diagnostic {
         let error = |message: String| Diagnostic::new(self.code(), message);
         let diagnostic = match self {

@@ -213,7 +213,7 @@ impl Prompt {
         self.planned = None;
         match fault {
             Fault::PausedCoordinator => drop(self.cluster.pause("node1").unwrap()),
-            Fault::KilledCoordinator => drop(self.cluster.kill("node1").unwrap()),
+            Fault::KilledCoordinator => self.cluster.kill("node1").unwrap(),
             Fault::PausedReplicas => drop(["node2", "node3"].map(|node| self.cluster.pause(node).unwrap())),
         }
     }
