@@ -333,7 +333,7 @@ impl Error {
                 let votes = format!("{needed} {} needed, {reachable} reachable", answers(*needed));
                 let remedy = match is_disk_full {
                     true => format!("{}try again", first_remedy(missing, restore.as_deref())),
-                    false => format!("{}, or raise --timeout if they are only slow", node_remedy(missing, restore.as_deref())),
+                    false => format!("{}, or start with a higher --timeout if they are only slow", node_remedy(missing, restore.as_deref())),
                 };
                 error(format!("no quorum for {of}: {votes}{}", reasons(missing)))
                     .unchanged()

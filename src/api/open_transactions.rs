@@ -48,6 +48,11 @@ impl OpenTransactions {
         self.open.iter().map(|open| open.name.clone()).collect()
     }
 
+    /// Returns the names of the indeterminate commits that can be repeated, the oldest first.
+    pub fn indeterminate_names(&self) -> Vec<String> {
+        self.indeterminate.iter().map(|(name, _)| name.clone()).collect()
+    }
+
     /// Returns the step that has spoiled the current transaction, if one has.
     pub fn failed_step(&self) -> Option<&FailedStep> {
         self.open[self.position(self.current()?)?].failed_step.as_ref()

@@ -51,8 +51,9 @@ pub enum UsageError {
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys.
     NodeOrKey { name: String },
-    /// No transaction is current, or none has this `name`. `open` lists those there are.
-    NoTransaction { name: Option<String>, open: Vec<String> },
+    /// No transaction is current, or none has this `name`. `open` lists those there are. `indeterminate` is the
+    /// commit that the user may mean, whose outcome is unknown.
+    NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
     /// `begin` names a transaction that is open.
     TransactionExists { name: String },
     /// `back` was asked to undo more changes than there are.
@@ -147,7 +148,12 @@ impl UsageError {
                 error(format!("unknown escape {typed} in double quotes: the line was not run"))
                     .hint("write a backslash as \\\\, or use single quotes")
             }
-            Self::NoTransaction { name, open } => no_transaction(name.as_deref(), open),
+            // A hint to begin again could make the user apply it twice.
+            Self::NoTransaction { indeterminate: Some(name), .. } => {
+                error(format!("{name} has ended, and may or may not have committed"))
+                    .hint(format!("do not begin again: repeat it with commit {name}"))
+            }
+            Self::NoTransaction { name, open, .. } => no_transaction(name.as_deref(), open),
             Self::TransactionExists { name } => error(format!("the transaction '{name}' is open already"))
                 .hint(format!("choose another name, or go on in it: switch {name}")),
             Self::NoOtherSide => {

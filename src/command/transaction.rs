@@ -28,7 +28,7 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
         }
         TransactionCommand::Switch { name } => {
             if !open.switch(name.as_deref()) {
-                return Err(UsageError::NoTransaction { name, open: open.names() }.into());
+                return Err(no_transaction(open, name).into());
             }
             TransactionResponse::Switched { name, open: open.names() }
         }
@@ -60,7 +60,13 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
 fn end(open: &mut OpenTransactions, name: Option<String>) -> Result<OpenTransaction, UsageError> {
     let chosen = name.clone().or(open.current().map(str::to_owned));
     let ended = chosen.and_then(|name| open.end(&name));
-    ended.ok_or_else(|| UsageError::NoTransaction { name, open: open.names() })
+    ended.ok_or_else(|| no_transaction(open, name))
+}
+
+fn no_transaction(open: &OpenTransactions, name: Option<String>) -> UsageError {
+    let mut unknown = open.indeterminate_names().into_iter();
+    let indeterminate = unknown.rfind(|unknown| name.as_ref().is_none_or(|name| name == unknown));
+    UsageError::NoTransaction { name, open: open.names(), indeterminate }
 }
 
 /// Closes a transaction, or takes up its indeterminate commit. Fails with E141 if it is spoiled.
@@ -168,7 +174,8 @@ impl Commit {
     }
 }
 
-/// Rewords the error of a commit that had no effect. The user has named no conditions: they are the results of the transaction's reads.
+/// Rewords the error of a commit that had no effect. The user has named no conditions: they are the results of the
+/// transaction's reads.
 fn of_commit(name: &str, error: &Error) -> Error {
     let diagnostic = match error {
         Error::ConditionFailed { key, found } => {
@@ -183,10 +190,12 @@ fn of_commit(name: &str, error: &Error) -> Error {
         }
         error => error.diagnostic().context(format_args!("{name} is aborted")),
     };
-    Error::Relayed(match error.code() {
-        ErrorCode::ConditionFailed => diagnostic.hint("begin again, and repeat its reads and writes"),
-        _ => diagnostic,
-    })
+    // The transaction has ended, so the remedy alone would not be enough.
+    let hint = match &diagnostic.hint {
+        Some(remedy) if error.code() != ErrorCode::ConditionFailed => format!("{remedy}; then begin again"),
+        _ => "begin again, and repeat its reads and writes".to_owned(),
+    };
+    Error::Relayed(diagnostic.hint(hint))
 }
 
 /// Returns the current transaction's name, and `command` as a person would type it, if that is one of its steps.

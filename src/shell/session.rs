@@ -213,9 +213,7 @@ impl Session {
         // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
         self.leave_lesson();
-        for name in self.subject.transactions().map(|open| open.names()).unwrap_or_default() {
-            self.output.note(&format!("{name} was not committed, so its writes are dropped"));
-        }
+        self.note_unfinished_transactions();
         let closed = self.subject.close(self.data_dir.as_deref());
         if let Ok(Some(line)) = &closed {
             self.output.notice(line);

@@ -118,6 +118,20 @@ fn e141_spoiled_transaction_is_begun_again() {
     assert!(text(&output.stdout).contains("[t3] COMMIT"));
 }
 
+/// The natural reactions to an unknown outcome must not lead to a hint to begin again.
+#[test]
+fn e202_commit_is_never_to_be_begun_again() {
+    let unknown = "mput a 1 b 1; begin; incr a; incr b; pause node1; commit --via node1";
+    for next in ["commit", "abort", "abort t1", "switch t1"] {
+        let stderr = text(&run(&format!("{unknown}; {next}"), &[]).stderr);
+        assert!(stderr.ends_with("hint: do not begin again: repeat it with commit t1\n"), "{stderr}");
+    }
+
+    let folder = tempfile::tempdir().unwrap();
+    let stderr = text(&run(unknown, &["--data-dir", folder.path().to_str().unwrap()]).stderr);
+    assert!(stderr.contains("note: t1 may or may not have committed, and another session cannot"), "{stderr}");
+}
+
 #[test]
 fn e201_update_needs_its_majority_back() {
     let failing = "kill node2; kill node3; advance 5s; incr a --consistency one";

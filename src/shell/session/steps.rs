@@ -79,9 +79,24 @@ impl Session {
         }
     }
 
+    /// Tells the user of the transactions that end with the session.
+    pub(super) fn note_unfinished_transactions(&mut self) {
+        let keeps_data = self.data_dir.is_some() || self.subject.simulated().is_none();
+        let Some(open) = self.subject.transactions() else { return };
+        for name in open.names() {
+            self.output.note(&format!("{name} was not committed, so its writes are dropped"));
+        }
+        for name in open.indeterminate_names().into_iter().filter(|_| keeps_data) {
+            self.output.note(&format!(
+                "{name} may or may not have committed, and another session cannot repeat it: wait until its timeout has \
+                 passed, read its keys in a transaction, and redo it only if they lack its writes"
+            ));
+        }
+    }
+
     /// Tells the user if the current transaction is spoiled. The hint of the step's own error does not know that.
     pub(super) fn note_if_spoiled(&mut self) {
-        let undo = if self.subject.simulated().is_some() { ", or go back to before that step" } else { "" };
+        let undo = if self.subject.simulated().is_some() { ", or undo that step with back" } else { "" };
         if let Some(open) = self.subject.transactions()
             && let (Some(name), Some(_)) = (open.current(), open.failed_step())
         {
