@@ -9,7 +9,7 @@
 //! for that, because a further column is part of its value.
 //!
 //! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
-//! `load` leaves them out and says so. It refuses UTF-16, and lines that end in a lone `\r`. `dump` quotes a line that
+//! `load` leaves them out and says so. It refuses UTF-16, archives, and lines that end in a lone `\r`. `dump` quotes a line that
 //! could be mistaken for any of these. A file that begins with `EXACT` is taken as it is. That line has no tab, so it
 //! cannot be taken for a key.
 
@@ -36,6 +36,7 @@ const TTL_FIELD: &str = "\tttl=";
 const MAX_TTL_LEN: usize = 18;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const ZIP_MARK: &[u8] = b"PK\x03\x04";
 const LONE_RETURN_REMEDY: &str = "save the file with LF line ends; or, if the CR is part of a value, begin the file with \
                                   the line '# kvsim: every byte counts'";
 /// The number of lines between two reports of a `load`.
@@ -187,6 +188,9 @@ impl PairReader {
                 self.is_exact = true;
                 return self.next_pair();
             }
+            if text.starts_with(ZIP_MARK) {
+                return Err(("is a ZIP archive, such as .xlsx".to_owned(), "save it as tab-separated text"));
+            }
             if is_utf_16(text) {
                 return Err(("is UTF-16".to_owned(), "save it as UTF-8 and load again"));
             }
@@ -210,7 +214,9 @@ impl PairReader {
             // A quoted line begins with a tab, and its value ends at its quote.
             self.kept_returns += u64::from(keeps_return && !text.starts_with(b"\t"));
         }
-        let malformed = |what| (format!("line {} {what}", self.pairs), "fix the line and load again");
+        let is_csv = self.pairs == 1 && !text.contains(&b'\t') && text.iter().any(|byte| matches!(byte, b',' | b';'));
+        let remedy = if is_csv { "save the file as tab-separated text" } else { "fix the line and load again" };
+        let malformed = |what| (format!("line {} {what}", self.pairs), remedy);
         parse_line(text, self.max_value).map(Some).map_err(malformed)
     }
 
@@ -265,6 +271,9 @@ fn parse_line(line: &[u8], max_value: usize) -> Result<Pair, &'static str> {
         && let Some((value, rest)) = quoted_field(rest)
     {
         return Ok(Pair { key, value, ttl: parse_ttl(rest)? });
+    }
+    if line.is_empty() {
+        return Err("is empty");
     }
     if line.len() > Key::MAX_LEN + 1 + max_value {
         return Err("is longer than the largest key and value");
@@ -424,7 +433,7 @@ pub(super) fn get(backend: &mut impl Backend, key: &[u8], options: &RequestOptio
 fn format_line(key: &[u8], value: &[u8], ttl: Option<Time>) -> Vec<u8> {
     let plain = [key, b"\t", value, b"\n"].concat();
     let has_line_end = key.iter().chain(value).any(|byte| matches!(byte, b'\n' | b'\r'));
-    let has_mark = plain.starts_with(BYTE_ORDER_MARK) || is_utf_16(&plain);
+    let has_mark = plain.starts_with(BYTE_ORDER_MARK) || plain.starts_with(ZIP_MARK) || is_utf_16(&plain);
     if ttl.is_none() && !key.contains(&b'\t') && !has_line_end && !has_mark {
         return plain;
     }

@@ -55,7 +55,8 @@ impl FileAccess {
                 (true, _) => Ok(()),
             };
             let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
-            checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", TRUST_HINT))?;
+            let remedy = |rule| if rule == ONLY_NEW_FILES { EXISTING_FILE_HINT } else { TRUST_HINT };
+            checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", remedy(rule)))?;
         }
         Ok(())
     }
@@ -79,7 +80,7 @@ impl FileAccess {
         let is_allowed = |target: &PathBuf| working_dir().is_some_and(|root| is_visible_below(target, &root));
         match resolve(path).filter(is_allowed) {
             None => Err("a script may create only visible files below the working directory"),
-            Some(target) if target.exists() => Err("the file exists, and a script may only create new files"),
+            Some(target) if target.exists() => Err(ONLY_NEW_FILES),
             // There, even a new file can mark a log as removed.
             Some(target) if target.ancestors().any(is_data_dir) => Err("this is inside a data directory"),
             Some(_) => Ok(()),
@@ -201,6 +202,9 @@ fn has_hidden_flag(_: &Path) -> bool {
 
 /// The prefix of a value that names a file: `latency file:PATH`.
 pub(super) const FILE_PREFIX: &str = "file:";
+const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
+/// Trust alone would not help: `dump` never overwrites.
+const EXISTING_FILE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";
 /// The hint for a file that a script may not use.
 pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
 /// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.

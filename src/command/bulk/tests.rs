@@ -139,6 +139,13 @@ fn mixed_line_ends_are_reported() {
 }
 
 #[test]
+fn other_formats_of_a_spreadsheet_are_named() {
+    assert_refused(b"name,age\nann,3\n", "save the file as tab-separated text");
+    assert_refused(b"PK\x03\x04\t1\n", "is a ZIP archive");
+    assert_refused(b"\na\t1\n", "line 1 is empty");
+}
+
+#[test]
 fn utf_16_is_refused() {
     for text in ["\u{feff}я\t1\n", "a\t1\nb\t2\n", "a\t\r\n"] {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {

@@ -288,7 +288,7 @@ fn loaded(out: &mut TextWriter, load: &LoadProgress) {
         out.dim(&format!("{} with a TTL, which counts from this load", counted(load.ttls, "line")));
     }
     if load.is_cleaned {
-        out.dim("note: ignored the file's byte order mark and Windows line endings");
+        out.dim("note: ignored the file's marks of Windows (CRLF line ends, or a byte order mark)");
     }
     if load.kept_returns > 0 {
         let values = counted(load.kept_returns, "value");
