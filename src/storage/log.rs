@@ -168,7 +168,7 @@ impl LogRecovery {
 pub struct SegmentInfo {
     /// The ordinal, as in a [`Location`].
     pub segment: u32,
-    /// The written bytes, including the header.
+    /// The written bytes, including the header, but not the trailer of a merged segment.
     pub bytes: u32,
     /// `true` if it takes no more appends.
     pub closed: bool,

@@ -24,14 +24,18 @@ use crate::types::{
     Entry, Epoch, Intent, Key, Lineage, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, TransactionId, Version,
 };
 
-/// The format version that this code writes, and the newest that it reads.
+/// The newest format version that this code writes and reads.
 ///
 /// Version 1 had no promises, version 2 no ballots of keys and no lineages, and version 3 no intents and no records of
 /// transactions. An older log is continued in its last segment, so an old program may find a promise there and report
 /// damage. The first write that [needs a newer format](format_of) begins a segment.
-pub const FORMAT_VERSION: u32 = 4;
+///
+/// Version 5 adds the [`trailer`] of a merged segment. Other segments have not changed, and keep version 4.
+pub const FORMAT_VERSION: u32 = 5;
 /// The size of a segment's header, in bytes.
 pub const HEADER_BYTES: usize = 64;
+/// The size of a merged segment's [`trailer`], in bytes.
+pub const TRAILER_BYTES: usize = 8;
 /// The size of a record without its body, in bytes.
 pub const FRAME_BYTES: usize = 37;
 /// The longest record, in bytes. An entry with an intent has two values, and the rest needs far less than 1 MiB.
@@ -131,6 +135,13 @@ pub fn format_of(key: &Key, entry: &Entry) -> u32 {
 /// Returns the seed of every record checksum in one segment of one node's log.
 pub fn seed(uid: u64, first_sequence: u64) -> u64 {
     xxh3_64_with_seed(&first_sequence.to_le_bytes(), uid)
+}
+
+/// Returns the last bytes of a merged segment whose records end at the offset `end`: a checksum of that offset.
+///
+/// A merge leaves gaps in the sequence numbers, so only this shows that no records are cut off.
+pub(super) fn trailer(seed: u64, end: u32) -> [u8; TRAILER_BYTES] {
+    xxh3_64_with_seed(&end.to_le_bytes(), seed).to_le_bytes()
 }
 
 /// Returns the size of a record with this body, in bytes. O(1).
@@ -414,6 +425,8 @@ pub struct SegmentHeader {
     pub previous_last: u64,
     /// In a merged segment, the last sequence number that it covers. Records up to there may have been left out.
     pub merged_upto: Option<u64>,
+    /// `true` if the file ends with a [`trailer`], as every merged segment does since format version 5.
+    pub has_trailer: bool,
 }
 
 /// The reason why bytes are not a valid segment header.
@@ -430,13 +443,15 @@ pub enum HeaderError {
 impl SegmentHeader {
     /// Returns the header of a new segment that follows the record `previous_last`.
     pub(super) fn after(uid: u64, previous_last: u64, epoch: Epoch) -> SegmentHeader {
-        SegmentHeader { uid, first_sequence: previous_last + 1, epoch, previous_last, merged_upto: None }
+        let first_sequence = previous_last + 1;
+        SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto: None, has_trailer: false }
     }
 
     /// Returns the header's bytes. The format version takes eight, of which the upper four are reserved.
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto } = *self;
-        let fields = [FORMAT_VERSION.into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
+        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto, has_trailer } = *self;
+        let version = if has_trailer { TRAILER_VERSION } else { TRAILER_VERSION - 1 };
+        let fields = [version.into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
         let mut bytes = MAGIC.to_vec();
         for field in fields {
             bytes.put_u64_le(field);
@@ -458,20 +473,23 @@ impl SegmentHeader {
         };
 
         // The version is judged before the length and the checksum, which a newer format may have changed.
-        match rest.try_get_u32_le() {
+        let has_trailer = match rest.try_get_u32_le() {
             Ok(version) if (FORMAT_VERSION + 1..=MAX_FORMAT_VERSION).contains(&version) => {
                 return Err(HeaderError::Newer(version));
             }
-            Ok(_) if bytes.len() >= HEADER_BYTES => rest.advance(size_of::<u32>()),
+            Ok(version) if bytes.len() >= HEADER_BYTES => version == TRAILER_VERSION,
             _ => return Err(HeaderError::Damaged),
-        }
+        };
+        rest.advance(size_of::<u32>());
 
         let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
         let merged_upto = Some(upto).filter(|upto| *upto != 0);
         let is_valid = checksum == header_checksum(bytes)
+            && (merged_upto.is_some() || !has_trailer)
             && previous_last.checked_add(1) == Some(first_sequence)
             && (first_sequence..=MAX_SEQUENCE).contains(&merged_upto.unwrap_or(first_sequence));
-        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto };
+        let header =
+            SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto, has_trailer };
         if is_valid { Ok(header) } else { Err(HeaderError::Damaged) }
     }
 }
@@ -496,6 +514,8 @@ fn header_checksum(header: &[u8]) -> u64 {
 
 /// The first bytes of every segment.
 const MAGIC: [u8; 8] = *b"kvsimlog";
+/// The format version that announces a trailer.
+const TRAILER_VERSION: u32 = 5;
 /// No kvsim will have a higher format version. A higher number is garbage, and must not ask for a newer kvsim.
 const MAX_FORMAT_VERSION: u32 = 255;
 /// No log gets this far, and counting on from here cannot overflow.

@@ -169,7 +169,9 @@ fn range(supply: &mut Supply<'_>) -> TokenRange {
 
 fn header(supply: &mut Supply<'_>) -> SegmentHeader {
     let merged_upto = supply.flag().then(|| supply.number());
-    SegmentHeader { uid: UID, first_sequence: 1, epoch: Epoch(supply.number()), previous_last: 0, merged_upto }
+    let has_trailer = merged_upto.is_some() && supply.flag();
+    let epoch = Epoch(supply.number());
+    SegmentHeader { uid: UID, first_sequence: 1, epoch, previous_last: 0, merged_upto, has_trailer }
 }
 
 /// A segment of records that nobody wrote, with right checksums.

@@ -1,9 +1,6 @@
 //! Truncates random logs at every byte, flips every bit, and overwrites a run from every byte of each header. The log
 //! must be refused with the right code and left unchanged, or truncated before the damage. The expected result follows
 //! the specification (WAL-5).
-//!
-//! One case is beyond the format: of a merged segment whose file ends early between two records nothing tells that there
-//! were more.
 
 use std::sync::Arc;
 
@@ -22,7 +19,7 @@ fn damaged_log_is_refused_or_truncated() {
     let row = Row::begin("log damage");
     let mut all = Tally::default();
     on_all_cores(logs, damage_everywhere).iter().for_each(|tally| all.add(tally));
-    assert!(all.refused > 0 && all.cut > 0);
+    assert!(all.refused > 0 && all.cut > 0 && all.merged_cuts > 0);
     let told = format!(
         "truncations, bit flips and overwritten headers: {} refused, {} cut as they should be, {} that a short log cannot tell",
         grouped(all.refused),
@@ -39,6 +36,8 @@ struct Tally {
     cut: u64,
     /// Cut between two records, where the log may have ended.
     untold: u64,
+    /// The truncations of a merged segment, which are among the refused.
+    merged_cuts: u64,
 }
 
 impl Tally {
@@ -46,6 +45,7 @@ impl Tally {
         self.refused += other.refused;
         self.cut += other.cut;
         self.untold += other.untold;
+        self.merged_cuts += other.merged_cuts;
     }
 }
 
@@ -68,8 +68,6 @@ enum Expected {
     Refused(&'static [&'static str]),
     /// The first so many records are kept; whether something was cut off behind them.
     Kept(usize, bool),
-    /// As `Kept`, of a merged segment: the records behind it follow.
-    Shortened,
 }
 
 fn damage_everywhere(seed: u64) -> Tally {
@@ -80,6 +78,10 @@ fn damage_everywhere(seed: u64) -> Tally {
         for cut in 0..segment.bytes.len() {
             let expected = segment.cut_at(cut, &all);
             judge(&disk, segment, &segment.bytes[..cut], &all, &expected, &mut tally);
+            if segment.is_merged {
+                is_set_aside(&disk, segment, &segment.bytes[..cut], &all[..segment.before + segment.good(cut)]);
+                tally.merged_cuts += 1;
+            }
         }
         let mut flipped = segment.bytes.clone();
         for bit in 0..flipped.len() * 8 {
@@ -89,7 +91,7 @@ fn damage_everywhere(seed: u64) -> Tally {
         }
         for bytes in overwritten_headers(&segment.bytes, &mut Rng::from_seed(seed)) {
             judge(&disk, segment, &bytes, &all, &Expected::Refused(&["KV-E101"]), &mut tally);
-            is_set_aside(&disk, segment, &bytes, &all);
+            is_set_aside(&disk, segment, &bytes, &all[..segment.before]);
         }
     }
     tally
@@ -112,8 +114,8 @@ pub(crate) fn overwritten_headers(intact: &[u8], rng: &mut Rng) -> Vec<Vec<u8>> 
     copies
 }
 
-/// Checks that `--recover prefix` keeps the earlier segments and the damaged `bytes`, and records the loss.
-fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record]) {
+/// Checks that `--recover prefix` keeps the `intact` records and the damaged `bytes`, and records the loss.
+fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], intact: &[Record]) {
     let image = disk.after_kill();
     image.plant(&segment.name, bytes);
     let options = LogOptions { recover_prefix: true, ..options(1 << 20) };
@@ -121,8 +123,8 @@ fn is_set_aside(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Recor
     assert_eq!(image.dump()[&format!("{}.damaged-1", segment.name)], bytes);
 
     let (records, _) = open(&image).unwrap();
-    let (kept, added) = records.split_at(segment.before);
-    assert!(replayed(kept).eq(&all[..segment.before]), "{}", segment.name);
+    let (kept, added) = records.split_at(intact.len());
+    assert!(replayed(kept).eq(intact), "{}", segment.name);
     assert!(matches!(added[0].1.body, RecordBody::Recovering { .. }), "{}", segment.name);
 }
 
@@ -153,7 +155,7 @@ impl Segment {
         let is_between = at == good.checked_sub(1).map_or(HEADER_BYTES, |last| self.records[last].0);
         match (at < HEADER_BYTES, is_between) {
             (true, _) => Expected::Refused(&["KV-E101"]),
-            (false, true) if self.is_merged => Expected::Shortened,
+            (false, _) if self.is_merged => Expected::Refused(&["KV-E107"]),
             // The next segment says how far this one went.
             (false, true) if !self.is_last => Expected::Refused(&["KV-E102"]),
             (false, true) => Expected::Kept(self.before + good, false),
@@ -180,13 +182,6 @@ fn judge(disk: &MemoryDisk, segment: &Segment, bytes: &[u8], all: &[Record], exp
             assert!(replayed(&records).eq(&all[..*kept]), "{}: {} records", context(), records.len());
             assert_eq!(is_torn, *is_cut, "{}", context());
             *(if is_torn { &mut tally.cut } else { &mut tally.untold }) += 1;
-        }
-        (Ok((records, is_torn)), Expected::Shortened) => {
-            let kept = segment.good(bytes.len());
-            let (before, behind) = (segment.before, segment.before + segment.records.len());
-            let expected = all[..before + kept].iter().chain(&all[behind..]);
-            assert!(replayed(&records).eq(expected) && !is_torn, "{}", context());
-            tally.untold += 1;
         }
         (opened, _) => panic!("{}: {:?}", context(), opened.map(|(records, is_torn)| (records.len(), is_torn))),
     }

@@ -2,6 +2,7 @@
 //!
 //! The output is written to a temporary file and synced. Then it is renamed over the first input: that is the commit
 //! point. Its header says which sequence numbers it covers, so recovery removes the other inputs if a crash left them.
+//! Its [trailer](record::trailer) shows that the file is whole.
 //!
 //! The caller updates its table before the rename, while inputs and output can both be read. It must not run two
 //! merges of one log at a time.
@@ -12,7 +13,7 @@ use super::reader::SegmentReader;
 use super::segments::Segment;
 use super::{GENERATION_BITS, Location, Log, files};
 use crate::storage::disk::{Disk, DiskFile, if_found};
-use crate::storage::record::{self, SegmentHeader};
+use crate::storage::record::{self, SegmentHeader, TRAILER_BYTES};
 use crate::storage::{StorageError, lock};
 use crate::types::sync::Arc;
 
@@ -40,7 +41,7 @@ impl Log {
     /// The temporary file cannot be created. That does not affect the log.
     ///
     /// # Panics
-    /// Unless the segments are closed, adjacent, at least one, and together at most 4 GiB.
+    /// Unless the segments are closed, adjacent, at least one, and with a trailer below 4 GiB.
     pub fn start_merge(&self, ordinals: &[u32]) -> Result<MergeWriter, StorageError> {
         self.check()?;
         let [first, ..] = *ordinals else { panic!("nothing to merge") };
@@ -51,9 +52,12 @@ impl Log {
         let merged_upto = inputs.pop().map(|next| next.header.previous_last);
         assert!(inputs.iter().map(|input| &input.ordinal).eq(ordinals), "open or scattered segments cannot be merged");
         let bytes: u64 = inputs.iter().map(|input| u64::from(input.bytes)).sum();
-        assert!(bytes <= u64::from(u32::MAX), "segments of {bytes} bytes are too long to be merged");
+        assert!(
+            bytes + TRAILER_BYTES as u64 <= u64::from(u32::MAX),
+            "segments of {bytes} bytes are too long to be merged"
+        );
 
-        let header = SegmentHeader { merged_upto, ..inputs[0].header };
+        let header = SegmentHeader { merged_upto, has_trailer: true, ..inputs[0].header };
         let mut output = Segment::new(&self.identity.directory, next_generation(first), header);
         output.name = files::temporary_name(&self.identity.directory, header.first_sequence).into();
         // The file exists if this process has abandoned a merge of the same segment.
@@ -77,6 +81,7 @@ impl Log {
         relocate: &mut dyn FnMut(Location, Location),
     ) -> Result<(), StorageError> {
         self.check()?;
+        merge.buffer.extend(record::trailer(merge.output.seed, merge.output.bytes));
         merge.flush()?;
         let MergeWriter { inputs, output, file, moved, .. } = merge;
         // The rename replaces the first input, so the output must be durable before it.

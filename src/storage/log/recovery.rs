@@ -8,6 +8,7 @@
 //! - A bad header is damage, because it is synced before the file gets its name. But a file that shows no sign of
 //!   having been a segment is foreign, and is never touched.
 //! - A bad record before the last segment is damage, because a segment is synced before the next is created.
+//! - A merged segment without the trailer that its header announces is damage.
 //! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
 //!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
 //! - Damage is refused. With `--recover prefix`, everything from it on is set aside instead, and a record says that
@@ -30,7 +31,7 @@ use super::writer::WrittenEnd;
 use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, ordinal};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{Record, SegmentHeader};
+use crate::storage::record::{self, Record, SegmentHeader};
 use crate::types::sync::Arc;
 use scan::LogScan;
 
@@ -74,7 +75,7 @@ pub(super) fn recover(
     disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
 
-    let last_file = match segments.last() {
+    let last_file = match segments.last_mut() {
         Some(last) => Some(truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error))?),
         None => None,
     };
@@ -118,11 +119,16 @@ fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, Stora
     Ok(files)
 }
 
-/// Truncates a segment's file to its good part, and syncs it.
-fn truncate(disk: &dyn Disk, segment: &Segment) -> io::Result<Arc<dyn DiskFile>> {
+/// Truncates a segment's file to its good part, and syncs it. The rest of a merged segment gets a new trailer.
+fn truncate(disk: &dyn Disk, segment: &mut Segment) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.open(&segment.name)?;
-    if file.size()? > u64::from(segment.bytes) {
+    let keeps_trailer = segment.header.has_trailer && !segment.lacks_trailer;
+    if !keeps_trailer && file.size()? > u64::from(segment.bytes) {
         file.truncate(u64::from(segment.bytes))?;
+    }
+    if segment.lacks_trailer {
+        file.append(&record::trailer(segment.seed, segment.bytes))?;
+        segment.lacks_trailer = false;
     }
     // Also if nothing was cut: after a kill, the last records may have reached only the operating system.
     file.sync()?;

@@ -41,6 +41,9 @@ impl Log {
             if found.header != header {
                 return Err(damaged(0, "the header is corrupt"));
             }
+            if found.lacks_trailer {
+                return Err(damaged(found.bytes, "it does not end with its trailer"));
+            }
             if found.bytes != info.bytes {
                 let why = format!("it has {} bytes, expected {}", found.bytes, info.bytes);
                 return Err(damaged(found.bytes.min(info.bytes), &why));
@@ -106,6 +109,7 @@ impl LogFollower {
 
         let mut new = NewRecords { continues, ..NewRecords::default() };
         for (index, segment) in segments.into_iter().enumerate() {
+            let lacks_trailer = segment.lacks_trailer;
             let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
             if continues && let Some(old) = known.get(index) {
                 reader.offset = old.bytes;
@@ -117,7 +121,7 @@ impl LogFollower {
             }
             self.read.push(Segment { bytes: reader.offset, ..reader.segment });
             // Going on with the next segment would leave a gap in the records.
-            if reader.offset < reader.segment.bytes {
+            if reader.offset < reader.segment.bytes || lacks_trailer {
                 break;
             }
         }

@@ -6,7 +6,7 @@ use super::{Location, LogIdentity, LogPosition, files};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{
-    self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader,
+    self, FORMAT_VERSION, HEADER_BYTES, HeaderError, MAX_RECORD_BYTES, RecordHeader, SegmentHeader, TRAILER_BYTES,
 };
 use crate::types::sync::Arc;
 
@@ -19,8 +19,10 @@ pub struct Segment {
     pub header: SegmentHeader,
     /// The seed of its records' checksums.
     pub seed: u64,
-    /// Its length, including the header.
+    /// Its length, including the header, but not the trailer.
     pub bytes: u32,
+    /// `true` if the header announces a trailer, but none follows the `bytes`. That is damage.
+    pub lacks_trailer: bool,
 }
 
 impl Segment {
@@ -28,7 +30,7 @@ impl Segment {
     pub fn new(directory: &str, ordinal: u32, header: SegmentHeader) -> Segment {
         let name = files::segment_name(directory, header.first_sequence).into();
         let seed = record::seed(header.uid, header.first_sequence);
-        Segment { ordinal, name, header, seed, bytes: HEADER_BYTES as u32 }
+        Segment { ordinal, name, header, seed, bytes: HEADER_BYTES as u32, lacks_trailer: false }
     }
 
     /// Reads the header and the length of the segment that begins with the sequence number `first`.
@@ -67,10 +69,20 @@ impl Segment {
             (Ok(header), _) if header.first_sequence != first => "the header belongs to another segment",
             (Ok(_), Err(_)) => "the file is too long",
             (Ok(header), Ok(bytes)) => {
-                return Ok(Ok(Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) }));
+                let segment = Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) };
+                return if header.has_trailer { segment.without_trailer(disk).map(Ok) } else { Ok(Ok(segment)) };
             }
         };
         Ok(Err(StorageError::damaged(&file, 0, why)))
+    }
+
+    /// Takes the trailer off a segment that has the length of its file, or notes that there is none.
+    fn without_trailer(self, disk: &dyn Disk) -> Result<Segment, StorageError> {
+        let end = self.bytes - TRAILER_BYTES as u32;
+        let last = self.open(disk)?.read(end.into(), TRAILER_BYTES as u64);
+        let last = last.map_err(|error| StorageError::reading(&self.name, end, &error))?;
+        let is_trailer = end >= HEADER_BYTES as u32 && last == record::trailer(self.seed, end);
+        Ok(if is_trailer { Segment { bytes: end, ..self } } else { Segment { lacks_trailer: true, ..self } })
     }
 
     /// Creates the file. It gets its name only after its header is synced, so a bad header is damage, never a crash.

@@ -94,9 +94,13 @@ fn header_encoding_and_hashes_are_pinned() {
         epoch: Epoch(5),
         previous_last: 100,
         merged_upto: None,
+        has_trailer: false,
     };
     insta::assert_snapshot!(hex(&header.encode()), @"6b7673696d6c6f67040000000000000088776655443322116500000000000000050000000000000064000000000000000000000000000000f6acc31d6fcbbafa");
     insta::assert_snapshot!(hex(&SegmentHeader { merged_upto: Some(250), ..header }.encode()), @"6b7673696d6c6f6704000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004c6886b1a314b701");
+    let merged = SegmentHeader { merged_upto: Some(250), has_trailer: true, ..header };
+    insta::assert_snapshot!(hex(&merged.encode()), @"6b7673696d6c6f6705000000000000008877665544332211650000000000000005000000000000006400000000000000fa000000000000004801d3b438f9b6b3");
+    insta::assert_snapshot!(hex(&trailer(seed(0, 1), 1_000)), @"7d9c8e214bb81f32");
     insta::assert_snapshot!(format!("{:016x} {:016x}", seed(0, 1), seed(u64::MAX, 1)), @"2fbc593564db792e 7928e38151286e3c");
     // As version 1 wrote it.
     let first = "6b7673696d6c6f6701000000000000008877665544332211650000000000000005000000000000006400000000000000000000000000000047c8ea4a2e4158c4";
@@ -110,8 +114,8 @@ fn header_encoding_and_hashes_are_pinned() {
 
 #[test]
 fn truncated_or_flipped_header_is_rejected() {
-    for merged_upto in [None, Some(101), Some(u64::MAX / 2)] {
-        let header = SegmentHeader { uid: 7, first_sequence: 101, epoch: Epoch(5), previous_last: 100, merged_upto };
+    for (merged_upto, has_trailer) in [(None, false), (Some(101), false), (Some(u64::MAX / 2), true)] {
+        let header = SegmentHeader { merged_upto, has_trailer, ..SegmentHeader::after(7, 100, Epoch(5)) };
         let bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for cut in 0..HEADER_BYTES {
@@ -128,12 +132,13 @@ fn truncated_or_flipped_header_is_rejected() {
 
 #[test]
 fn inconsistent_header_is_rejected() {
-    let header = SegmentHeader { uid: 7, first_sequence: 101, epoch: Epoch(5), previous_last: 100, merged_upto: None };
+    let header = SegmentHeader::after(7, 100, Epoch(5));
     for wrong in [
         SegmentHeader { previous_last: 99, ..header },
         SegmentHeader { merged_upto: Some(u64::MAX / 2 + 1), ..header },
         SegmentHeader { previous_last: u64::MAX, first_sequence: 0, ..header },
         SegmentHeader { merged_upto: Some(100), ..header },
+        SegmentHeader { has_trailer: true, ..header },
     ] {
         assert_eq!(SegmentHeader::decode(&wrong.encode()), Err(HeaderError::Damaged));
     }
@@ -250,6 +255,7 @@ fn header_with_max_sequence_is_rejected() {
         epoch: Epoch(0),
         previous_last: u64::MAX - 1,
         merged_upto: None,
+        has_trailer: false,
     };
     assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderError::Damaged));
 }

@@ -119,7 +119,7 @@ impl LogScan {
         };
 
         let why = match error {
-            None => None,
+            None => reader.segment.lacks_trailer.then(|| "the file ends too early".to_owned()),
             // No crash produces a whole record that is out of sequence or makes no sense.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             // A closed or merged segment was synced as a whole, so no crash can have torn it.
@@ -131,7 +131,8 @@ impl LogScan {
         let offset = u64::from(good_bytes);
         // The next segment begins after all that a merge covers, even if the merge dropped the last records.
         self.report.last_sequence = header.merged_upto.unwrap_or(self.report.last_sequence);
-        self.segments.push(Segment { bytes: good_bytes, ..reader.segment });
+        let lacks_trailer = header.has_trailer && why.is_some();
+        self.segments.push(Segment { bytes: good_bytes, lacks_trailer, ..reader.segment });
         Ok(why.map(|why| match header.merged_upto {
             Some(_) => StorageError::BadMerge { file, offset, why },
             None => StorageError::Damaged { file, offset, why },

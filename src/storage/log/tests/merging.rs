@@ -126,6 +126,17 @@ fn follower_counts_the_records_that_it_skips() {
 }
 
 #[test]
+fn scan_and_follower_notice_missing_trailer() {
+    let disk = written(60, 400, &[]);
+    let (log, ..) = open(&disk, small()).unwrap();
+    let kept = merge(&log, &closed(&log)[..2], even).unwrap().len();
+    let (name, bytes) = disk.dump().into_iter().find(|(name, _)| name.ends_with(".wal")).unwrap();
+    disk.plant(&name, &bytes[..bytes.len() - record::TRAILER_BYTES]);
+    assert!(log.scan(&mut |_, _| {}).unwrap_err().to_string().contains("does not end with its trailer"));
+    assert_eq!(LogFollower::default().read(&disk, &identity(), 0).count, kept);
+}
+
+#[test]
 fn stale_location_returns_error() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();

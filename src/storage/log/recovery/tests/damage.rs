@@ -5,15 +5,18 @@ use crate::storage::disk::SyncFault;
 use crate::types::rng::Rng;
 
 fn header(first: u64, merged_upto: Option<u64>) -> SegmentHeader {
-    SegmentHeader { uid: UID, first_sequence: first, epoch: Epoch(0), previous_last: first - 1, merged_upto }
+    SegmentHeader { merged_upto, has_trailer: merged_upto.is_some(), ..SegmentHeader::after(UID, first - 1, Epoch(0)) }
 }
 
 /// The bytes of a segment with records of these numbers.
 fn made(header: SegmentHeader, sequences: impl IntoIterator<Item = u64>) -> Vec<u8> {
     let mut bytes = header.encode().to_vec();
+    let seed = record::seed(header.uid, header.first_sequence);
     for sequence in sequences {
-        let seed = record::seed(header.uid, header.first_sequence);
         record::encode(&mut bytes, seed, sequence, 0, Epoch(0), &body(sequence));
+    }
+    if header.has_trailer {
+        bytes.extend(record::trailer(seed, bytes.len() as u32));
     }
     bytes
 }
@@ -135,13 +138,13 @@ fn overwritten_header_is_damage() {
 #[test]
 fn newer_format_is_refused() {
     let mut newer = made(header(1, None), 1..=2);
-    newer[8] = 5;
+    newer[8] = 6;
     // A newer kvsim has computed its own checksum. With ours, the version would be a flipped bit.
     newer[HEADER_BYTES - 1] ^= 1;
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
-    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 5, but this kvsim supports only up to 4; use a newer kvsim");
+    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 6, but this kvsim supports only up to 5; use a newer kvsim");
 }
 
 #[test]
@@ -208,7 +211,7 @@ fn damaged_merged_segment_is_refused() {
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2]), "an input of one record is an input");
 
     let mut flipped = good.clone();
-    *flipped.last_mut().unwrap() ^= 1;
+    flipped[good.len() - record::TRAILER_BYTES - 1] ^= 1;
     for (what, merged) in [
         ("flipped", flipped.clone()),
         ("cut", good[..good.len() - 1].to_vec()),
@@ -222,6 +225,38 @@ fn damaged_merged_segment_is_refused() {
     let alone = planted(&[(FIRST, flipped)]);
     is_refused("nothing is torn off a merged segment", &alone, "KV-E107");
     insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+}
+
+/// `--recover prefix` keeps the whole records, and the next start accepts what is left.
+#[test]
+fn merged_segment_cut_anywhere_is_damage() {
+    let whole = made(header(1, Some(4)), [2, 3]);
+    let ends = [2, 3].map(|last| made(header(1, None), 2..=last).len());
+    let cut_at = |cut| planted(&[(FIRST, whole[..cut].to_vec()), (FIFTH, made(header(5, None), 5..=6))]);
+    for cut in HEADER_BYTES..whole.len() {
+        let disk = cut_at(cut);
+        is_refused(&format!("cut at {cut}"), &disk, "KV-E107");
+
+        let (log, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
+        assert_eq!(recovered.records as usize, ends.iter().filter(|end| **end <= cut).count(), "cut at {cut}");
+        assert_eq!(disk.dump()[&recovered.set_aside.unwrap()], whole[..cut]);
+        assert!(bodies(&replayed).contains(&record::RecordBody::Recovering { lost: record::LostData::Synced }));
+        log.scan(&mut |_, _| {}).unwrap();
+        assert_eq!(bodies(&open(&disk.after_power_loss(), one_segment()).unwrap().2), bodies(&replayed));
+    }
+    insta::assert_snapshot!(error(&cut_at(ends[0]), one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the file ends too early): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
+}
+
+#[test]
+fn merged_segment_of_format_4_opens_and_merges() {
+    let old = made(SegmentHeader { has_trailer: false, ..header(1, Some(4)) }, [2, 3]);
+    assert_eq!(old[8], 4);
+    let disk = planted(&[(FIRST, old)]);
+    let (log, _, replayed) = open(&disk, one_segment()).unwrap();
+    let mut merge = log.start_merge(&[log.segments()[0].segment]).unwrap();
+    replayed.iter().for_each(|(at, _)| merge.keep(*at).unwrap());
+    log.finish_merge(merge, &mut |_, _| {}).unwrap();
+    assert_eq!(disk.dump()[&segment(&disk, 0)], made(header(1, Some(4)), [2, 3]));
 }
 
 #[test]

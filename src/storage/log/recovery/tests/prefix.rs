@@ -122,7 +122,7 @@ fn damaged_merged_segment_keeps_prefix() {
     let covered = first_of(&segment(&disk, 1)) - 1;
     let name = segment(&disk, 0);
     let mut bytes = disk.dump()[&name].clone();
-    *bytes.last_mut().unwrap() ^= 1;
+    *bytes.iter_mut().nth_back(record::TRAILER_BYTES).unwrap() ^= 1;
     let disk = with_file(&disk, &name, &bytes);
     is_refused("merged", &disk, "KV-E107");
     let (_, recovered, replayed) = open(&disk, recover_prefix()).unwrap();
@@ -156,7 +156,17 @@ fn crash_keeps_data_and_loss_marker() {
         bytes[20] ^= 1;
         (with_file(&disk, &name, &bytes), first_of(&name) - 1)
     };
-    for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header] {
+    let cut_merge = {
+        let disk = written(18, 400, &[]);
+        let (log, _, replayed) = open(&disk, options(SyncPolicy::Interval, 400)).unwrap();
+        let mut merge = log.start_merge(&[log.segments()[0].segment]).unwrap();
+        replayed[..3].iter().for_each(|(at, _)| merge.keep(*at).unwrap());
+        log.finish_merge(merge, &mut |_, _| {}).unwrap();
+        let name = segment(&disk, 0);
+        let cut = &disk.dump()[&name][..replayed[2].0.offset as usize + 3];
+        (with_file(&durable(&disk), &name, cut), 2)
+    };
+    for (start, good) in [damaged(18, 0), damaged(18, 1), bad_header, cut_merge] {
         let before = start.dump();
         let expected = all_bodies(good);
         let (mut refused, mut opened) = (0, 0);
@@ -171,7 +181,7 @@ fn crash_keeps_data_and_loss_marker() {
             }
             match open(&image.after_kill(), one_segment()) {
                 Err(error) => {
-                    assert!(matches!(error.code().name(), "KV-E101" | "KV-E102"), "{context}: {error}");
+                    assert!(matches!(error.code().name(), "KV-E101" | "KV-E102" | "KV-E107"), "{context}: {error}");
                     refused += 1;
                 }
                 Ok((_, _, replayed)) => {
