@@ -140,6 +140,8 @@ pub(super) fn create(cluster: &mut Cluster) -> Result<(), Error> {
     create_founders(cluster, &members)?;
     hurry_election(cluster);
 
+    // A missing note would look like a deleted one.
+    cluster.world.dir.save_power_losses()?;
     // The directory counts as created only now that all logs hold the first topology.
     cluster.world.dir.directory.finish_creation()?;
     Ok(cluster.world.dir.directory.set_has_nodes(given > 0)?)
@@ -154,6 +156,8 @@ pub(super) fn recover(cluster: &mut Cluster, labels: &[String], report: &mut Ope
 
     // The note of the last close must go before any log grows. After a crash, that log would not match the note.
     cluster.world.dir.directory.forget_closed()?;
+    let boots = scan.stores.iter().filter_map(|(label, (store, _))| Some((label.as_str(), store.boot()?)));
+    cluster.world.dir.load_power_losses(boots, scan.closed.is_known())?;
     start_recovered(cluster, &mut scan, report)?;
 
     // Leftovers go only now: the one log with the newest topology may belong to a node that has left.

@@ -47,7 +47,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use self::aside::AsideState;
 pub use self::closing::{ClosedLogs, LogState};
@@ -270,6 +270,18 @@ impl Directory {
         if self.read_note(note)? == text { Ok(()) } else { self.write_note(note, text) }
     }
 
+    /// Like [`Directory::write_note`], with a checksum in the first line.
+    pub fn write_checked_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        self.write_note(note, &format!("{}\n{text}", checksum_line(text)))
+    }
+
+    /// Returns the text that [`Directory::write_checked_note`] has written, or `None` if the note is missing or damaged.
+    pub fn read_checked_note(&self, note: Note) -> Result<Option<String>, StorageError> {
+        let all = self.read_note(note)?;
+        let intact = all.split_once('\n').filter(|(first, text)| *first == checksum_line(text));
+        Ok(intact.map(|(_, text)| text.to_owned()))
+    }
+
     /// Returns `true` if a lock keeps other processes out, as it does for real files.
     pub fn is_locked(&self) -> bool {
         self.lock.is_some()
@@ -461,6 +473,10 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), 
 fn has_damaged_version(text: &str, found: u32) -> bool {
     let with_version = |version| text.replacen(&format!("format: {found}"), &format!("format: {version}"), 1);
     (1..=FORMAT_VERSION).any(|version| Manifest::from_text(&with_version(version)).is_some())
+}
+
+fn checksum_line(text: &str) -> String {
+    format!("check: {:016x}", xxh3_64(text.as_bytes()))
 }
 
 /// Reads at most `limit` bytes of a file.

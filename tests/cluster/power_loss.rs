@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvsim::api::{DiskCorruption, Error, OpReport, RequestOptions};
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, LockedDir, OperationId, ReplayPoint};
-use kvsim::internals::storage::MemoryDisk;
+use kvsim::internals::storage::{Disk, MemoryDisk};
 use kvsim::internals::types::Rng;
 use kvsim::{Level, SyncPolicy, Time};
 
@@ -279,6 +279,51 @@ fn lost_data_is_restored_after_crash() {
     assert!(opened.notes.iter().any(|note| note.starts_with("node1 may have lost data")), "{opened:?}");
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
+}
+
+/// Only node1 has all keys after the power loss, so a node2 that counted as intact would answer that they are missing.
+#[test]
+fn power_loss_is_not_forgotten_with_its_note() {
+    let backing = |disk: &MemoryDisk| Backing::Disk(std::sync::Arc::new(disk.clone()));
+    let config = ClusterConfig { sync: SyncPolicy::Never, ..small(5) };
+    let disk = MemoryDisk::new();
+    let mut cluster = cluster_on(3, config.clone(), backing(&disk));
+    cluster.kill("node3").unwrap();
+    let (_, opened) = Cluster::open(config.clone(), backing(&disk.after_kill())).unwrap();
+    assert_eq!(opened.notes, [""; 0], "a killed process has lost nothing");
+    for key in 0..20 {
+        cluster.put(format!("key{key}").as_bytes(), format!("value{key}").as_bytes(), &PLAIN).unwrap();
+    }
+    cluster.power_loss("node2").unwrap();
+    cluster.close().unwrap();
+
+    let note = String::from_utf8(disk.dump()["_BOOTS"].clone()).unwrap();
+    for damaged in [None, Some(String::new()), Some(note.replace("node2 1", "node2 0"))] {
+        let image = disk.after_kill();
+        match &damaged {
+            Some(text) => image.plant("_BOOTS", text.as_bytes()),
+            None => image.remove("_BOOTS").unwrap(),
+        }
+        let (mut cluster, _) = Cluster::open(config.clone(), backing(&image)).unwrap();
+        cluster.kill("node1").unwrap();
+        assert_filled(&mut cluster, 20);
+
+        let (_, again) = Cluster::open(config.clone(), backing(&image.after_kill())).unwrap();
+        assert_eq!(again.notes, [""; 0], "{damaged:?} is replaced");
+    }
+}
+
+/// An earlier kvsim wrote the note only after a power loss, and without a checksum.
+#[test]
+fn closed_cluster_needs_no_note_of_power_losses() {
+    let disk = MemoryDisk::new();
+    let backing = || Backing::Disk(std::sync::Arc::new(disk.clone()));
+    let mut cluster = cluster_on(3, small(5), backing());
+    cluster.power_loss("node2").unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.close().unwrap();
+    disk.remove("_BOOTS").unwrap();
+    assert_eq!(Cluster::open(small(5), backing()).unwrap().1.notes, [""; 0]);
 }
 
 /// The checker counts the replicas at the time of the power loss, not those that joined later.

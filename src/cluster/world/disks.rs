@@ -61,12 +61,36 @@ impl ClusterDir {
         };
         config.replicas = directory.format.copies;
         config.vnodes = directory.format.vnodes;
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses: BTreeMap::new() }, labels))
+    }
 
-        // Each line of the note holds a label and the number of its power losses. Other lines are skipped.
-        let boots = directory.read_note(Note::Boots)?;
-        let lines = boots.lines().filter_map(|line| line.split_once(' '));
-        let power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
-        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses }, labels))
+    /// Reads the power losses of earlier sessions. `logged` has the boot id in each node's log.
+    ///
+    /// Without an intact note, the nodes keep these ids only if the directory `was_closed` with all of them up.
+    /// Otherwise any node may have lost power, so each gets a new one.
+    pub(crate) fn load_power_losses<'a>(
+        &mut self,
+        logged: impl Iterator<Item = (&'a str, u128)>,
+        was_closed: bool,
+    ) -> Result<(), StorageError> {
+        let Some(note) = self.directory.read_checked_note(Note::Boots)? else {
+            // A boot id is one more than the count.
+            let count = |boot: u128| (boot as u64).wrapping_sub(was_closed.into());
+            self.power_losses = logged.map(|(label, boot)| (label.to_owned(), count(boot))).collect();
+            // The cluster must open on a full disk. The next session then makes the same assumption.
+            let _ = self.save_power_losses();
+            return Ok(());
+        };
+
+        let lines = note.lines().filter_map(|line| line.split_once(' '));
+        self.power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        Ok(())
+    }
+
+    /// Writes the note, durably. Each line holds a label and the number of its power losses.
+    pub(crate) fn save_power_losses(&self) -> Result<(), StorageError> {
+        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
+        self.directory.write_checked_note(Note::Boots, &lines.collect::<String>())
     }
 
     /// Returns the disk that all nodes share.
@@ -90,8 +114,7 @@ impl ClusterDir {
         let count = self.power_losses.entry(label.to_owned()).or_default();
         // The count was read from a file, so it may be any number.
         *count = count.wrapping_add(1);
-        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
-        self.directory.write_note(Note::Boots, &lines.collect::<String>())
+        self.save_power_losses()
     }
 
     /// Returns the identifier in the headers of a node's log.

@@ -73,14 +73,12 @@ impl Directory {
         let line =
             |(label, log): (&String, &LogState)| format!("{label} {} {} {}\n", log.epoch.0, log.sequence, log.topology);
         let lines: String = logs.iter().map(line).collect();
-        let _ = self.write_note(Note::Closed, &format!("{}\n{lines}", checksum(&lines)));
+        let _ = self.write_checked_note(Note::Closed, &lines);
     }
 
     /// Reads what [`Directory::note_closed`] has written. A damaged note counts as none: it would accuse a sound log.
     pub fn closed_logs(&self) -> Result<ClosedLogs, StorageError> {
-        let text = self.read_note(Note::Closed)?;
-        let intact = text.split_once('\n').filter(|(first, lines)| *first == checksum(lines));
-        let logs = intact.and_then(|(_, lines)| lines.lines().map(parse_line).collect());
+        let logs = self.read_checked_note(Note::Closed)?.and_then(|lines| lines.lines().map(parse_line).collect());
         Ok(ClosedLogs(logs.unwrap_or_default()))
     }
 
@@ -103,11 +101,6 @@ fn parse_line(line: &str) -> Option<(String, LogState)> {
     let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
     let [epoch, sequence, topology] = numbers[..] else { return None };
     Some((label.to_owned(), LogState { epoch: Epoch(epoch), sequence, topology }))
-}
-
-/// Returns the first line of the note.
-fn checksum(lines: &str) -> String {
-    format!("check: {:016x}", xxh3_64(lines.as_bytes()))
 }
 
 #[cfg(test)]
