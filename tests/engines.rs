@@ -11,7 +11,9 @@ mod connect;
 mod dump;
 mod failover;
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
@@ -95,6 +97,31 @@ fn partition_cuts_kvsim_processes() {
     );
     assert!(matches!(run.codes()[..], ["KV-E201" | "KV-E202"]), "{:?}", run.errors);
     assert_eq!(run.last("get")["value"], "blue");
+}
+
+#[test]
+fn recovering_kvsim_process_is_not_up() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(["--engine", "kvsim", "--format", "json", "--timeout", PATIENT]).env("TMPDIR", folder.path());
+    let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut answers = BufReader::new(session.stdout.take().unwrap()).lines();
+    let mut ask = |command: &str| {
+        writeln!(session.stdin.as_ref().unwrap(), "{command}").unwrap();
+        cli::parsed(&answers.next().unwrap().unwrap())
+    };
+    for node in ["node1", "node2", "node3"] {
+        ask(&format!("kill {node}"));
+    }
+
+    // Only root can change the boot id. This marker records the same loss.
+    let files = folder.path().read_dir().unwrap().next().unwrap().unwrap().path();
+    std::fs::write(files.join("1-node1/data/node1/RECOVERING"), "").unwrap();
+    ask("restart node1");
+    let mut states = std::iter::repeat_with(|| ask("nodes")["nodes"][0]["state"].take());
+    assert_eq!(states.find(|state| state != "no answer"), Some(json!("recovering")));
+    drop(session.stdin.take());
+    session.wait().unwrap();
 }
 
 #[test]

@@ -152,9 +152,12 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     }
 }
 
-/// Returns a note if a node in this `state` refuses requests, although gossip rightly calls it up.
+/// The states of a node that refuses requests, although gossip rightly calls it up.
+pub const OUTAGES: [&str; 3] = ["recovering", "read-only", "stopped"];
+
+/// Returns a note if `state` is one of the [`OUTAGES`].
 pub fn outage_note(label: &str, state: &str) -> Option<String> {
-    ["recovering", "read-only", "stopped"].contains(&state).then(|| format!("{label} is running, but {state}"))
+    OUTAGES.contains(&state).then(|| format!("{label} is running, but {state}"))
 }
 
 /// Returns the share of the hash space for which each node is the primary, from 0 to 1.

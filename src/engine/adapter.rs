@@ -128,6 +128,8 @@ pub struct NodeView {
     pub bytes: u64,
     /// True if it serves requests, and follows its leader or its primary.
     pub is_ready: bool,
+    /// The store's word for the reason why the node refuses requests, if it names one.
+    pub outage: Option<&'static str>,
     /// All nodes that it knows.
     pub members: Vec<Endpoint>,
     /// The nodes that it sends no requests, because it believes that they have failed.

@@ -54,7 +54,7 @@ pub enum PutMode {
 pub struct EngineNode {
     pub name: String,
     pub address: String,
-    /// `up`, `down`, `paused`, `cut off` or `no answer`.
+    /// `up`, `down`, `paused`, `cut off` or `no answer`; or in place of `up`, the node's [outage](NodeView::outage).
     pub state: &'static str,
     /// Its role, the number of its keys and the bytes that it uses, if it has answered.
     pub report: Option<(&'static str, u64, u64)>,
@@ -277,7 +277,11 @@ impl EngineCluster {
     }
 
     pub fn nodes(&mut self) -> Vec<EngineNode> {
-        self.views().into_iter().map(|(node, _)| node).collect()
+        let with_outage = |(node, view): (EngineNode, Option<NodeView>)| {
+            let outage = view.and_then(|view| view.outage).filter(|_| node.state == "up");
+            EngineNode { state: outage.unwrap_or(node.state), ..node }
+        };
+        self.views().into_iter().map(with_outage).collect()
     }
 
     /// Returns the replicas of a key, with its primary first.

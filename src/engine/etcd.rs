@@ -291,6 +291,7 @@ impl Client for EtcdClient {
             keys: number(&count["count"]),
             bytes: number(&status["dbSize"]),
             is_ready: leader.is_some(),
+            outage: None,
             members,
             suspected: Vec::new(),
             leader,

@@ -14,6 +14,7 @@ use super::adapter::{
     Access, Answer, Client, Endpoint, Engine, Launch, MAX_WAIT, NodeView, PreferredNode, Request, Retry, Site,
     no_response, no_transactions, one_group, refused,
 };
+use crate::api::summary::OUTAGES;
 use crate::api::{Backend, ClusterSettings, Error, KeyAction, Scanned};
 use crate::remote::{
     ClientFlags, LiveClient, NodeAddr, NodeRequest, NodeResponse, RoutingTable, labels_in, parse_version, peer_agent,
@@ -134,6 +135,7 @@ impl Client for KvsimClient {
             keys: status["keys"].as_u64().unwrap_or(0),
             bytes: status["log_bytes"].as_u64().unwrap_or(0),
             is_ready: status["state"] == "serving" && leader.is_some() && ring.change.is_none(),
+            outage: OUTAGES.into_iter().find(|state| status["state"] == *state),
             groups: one_group(leader.as_ref(), &members),
             members,
             suspected: suspected.filter_map(|member| member["node"].as_str()).map(str::to_owned).collect(),

@@ -149,6 +149,7 @@ impl Client for ValkeyClient {
             keys: if let Reply::Integer(keys) = keys { keys.unsigned_abs() } else { 0 },
             bytes: field(&info, "used_memory").and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
             is_ready: map.is_ok && (!is_replica || field(&info, "master_link_status") == Some("up")),
+            outage: None,
             members: map.members.clone(),
             suspected: Vec::new(),
             leader: None,
