@@ -44,6 +44,8 @@ fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
             });
         }
     });
+    // Most puts were not committed, and a kill would take the last of them.
+    store.log.write().unwrap();
     // How many are left depends on how the threads met; unmerged, all that were ever begun would be.
     let segments = store.log.segments();
     let begun = segments.last().unwrap().segment;
