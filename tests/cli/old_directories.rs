@@ -35,8 +35,10 @@ fn prompt_opens_realtime_directory() {
     let folder = copy_of("realtime");
     let (code, out, said) = on_directory(folder.path(), "dump keys.tsv; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
-    let expected = PAIRS.map(|(key, value)| format!("{key}\t{value}\n")).concat();
-    assert_eq!(fs::read_to_string(folder.path().join("keys.tsv")).unwrap(), expected);
+    // A key with a TTL is quoted, and has a third column.
+    let dumped = fs::read_to_string(folder.path().join("keys.tsv")).unwrap().replace('"', "");
+    let pairs = Vec::from_iter(dumped.lines().map(|line| Vec::from_iter(line.trim_start().split('\t').take(2))));
+    assert_eq!(pairs, PAIRS.map(|(key, value)| [key, value]));
 }
 
 #[test]
