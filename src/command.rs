@@ -27,6 +27,7 @@ pub mod help;
 pub mod latency;
 pub mod numbers;
 pub mod parse;
+pub mod paths;
 pub mod render;
 pub mod response;
 pub mod script_header;

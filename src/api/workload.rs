@@ -21,7 +21,9 @@ pub(crate) use timeline::FaultLog;
 use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::error::Error;
-use super::report::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OpReport, Stall, Ycsb};
+use super::report::{
+    ClientsOptions, ClientsReport, Load, LoadInterval, MAX_RATE, NodeUtilisation, OpReport, Stall, Ycsb,
+};
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
 use crate::types::rng::Rng;
@@ -29,8 +31,6 @@ use crate::types::{LimitError, Time};
 
 /// The largest number of clients.
 pub const MAX_CLIENTS: usize = 1_000;
-/// The most requests per second. A simulation of so many runs in about real time.
-pub(crate) const MAX_RATE: usize = 100_000;
 
 /// One run of clients.
 #[derive(Debug)]

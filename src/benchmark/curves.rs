@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use indicatif::ProgressBar;
 
 use super::flags::{Curve, Settings};
-use crate::api::workload::MAX_RATE;
+use crate::api::MAX_RATE;
 use crate::api::{ClientsOptions, Error, Load, LoadInterval, StorageError, Ycsb};
 use crate::cluster::{Backing, Cluster, ClusterConfig, MAX_CLIENTS};
 use crate::command::capacity_flags::CapacityFlags;

@@ -5,7 +5,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::command::grammar::{ArgKind, Flag, HelpGroup, SPECS, Spec};
-use crate::command::{Query, files};
+use crate::command::{Query, paths};
 
 pub(super) fn specs() -> impl Iterator<Item = &'static Spec> {
     SPECS.iter().filter(|spec| spec.group == HelpGroup::Choose)
@@ -52,7 +52,7 @@ pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
         let value = matches.get_raw(id(flag))?.next()?;
         let value = value.to_string_lossy();
         let is_path = flag.value.is_some_and(|value| value.kind == ArgKind::Path);
-        Some((flag.name, if is_path { files::expand_home(&value) } else { value.into_owned() }))
+        Some((flag.name, if is_path { paths::expand_home(&value) } else { value.into_owned() }))
     };
     Some(Query { spec, arguments: Vec::new(), flags: spec.flags.iter().filter_map(typed).collect() })
 }

@@ -11,7 +11,7 @@ use crate::benchmark;
 use crate::cluster::ClusterConfig;
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::script_header::ScriptHeader;
-use crate::command::{self, CommandError, UsageError, files, grammar, units};
+use crate::command::{self, CommandError, UsageError, grammar, paths, units};
 use crate::engine::{EngineKind, EngineSettings};
 use crate::server::node;
 use crate::shell::{LineSource, OutputFormat, SessionOptions};
@@ -311,11 +311,11 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 fn path() -> impl TypedValueParser<Value = PathBuf> {
     let refusal = "expected a name: standard output cannot be used here";
     PathBufValueParser::new()
-        .try_map(move |path| if files::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) })
+        .try_map(move |path| if paths::is_stream(&path) { Err(refusal) } else { Ok(expanded(path)) })
 }
 
 fn expanded(path: PathBuf) -> PathBuf {
-    path.to_str().map(files::expand_home).map_or(path, PathBuf::from)
+    path.to_str().map(paths::expand_home).map_or(path, PathBuf::from)
 }
 
 /// Returns a parser of a consistency level, by any of its names.

@@ -17,8 +17,10 @@ use super::Cluster;
 use super::world::World;
 use super::world::event::SimEvent;
 use super::world::queue::EventId;
-use crate::api::workload::{FaultLog, MAX_RATE, Workload, WorkloadRequest};
-use crate::api::{ClientsOptions, ClientsReport, Error, KeyAction, Load, NodeUtilisation, OpReport, RequestOptions};
+use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
+use crate::api::{
+    ClientsOptions, ClientsReport, Error, KeyAction, Load, MAX_RATE, NodeUtilisation, OpReport, RequestOptions,
+};
 use crate::protocol::envelope::OperationId;
 use crate::types::rng::Rng;
 use crate::types::{Key, NodeId, Time, Version};

@@ -23,7 +23,7 @@ use self::window::{FailedPut, PutWindow};
 use super::error::{CommandError, lines_are};
 use super::numbers::{counted, duration_literal};
 use super::response::{DumpSize, LoadProgress, Milestone, ProgressFn, Response};
-use super::{escape, files, units};
+use super::{escape, files, paths, units};
 use crate::api::summary::down_note;
 use crate::api::{Backend, Error, KeyAction, KeyRequest, ReadReport, RequestOptions, Scanned, WriteReport};
 use crate::types::{Key, Time};
@@ -247,7 +247,7 @@ fn unreadable(error: &io::Error) -> FileProblem {
 
 /// Opens a file or standard input. Returns its size too, or 0 if that is unknown.
 fn open(path: &Path) -> io::Result<(Box<dyn BufRead>, u64)> {
-    if files::is_stream(path) {
+    if paths::is_stream(path) {
         return Ok((Box::new(io::stdin().lock()), 0));
     }
     let file = File::open(path)?;
@@ -318,7 +318,7 @@ pub(super) fn dump(
     };
 
     // Checked before the long work too, not only when the file gets its name.
-    let is_stream = files::is_stream(path);
+    let is_stream = paths::is_stream(path);
     if !is_stream && path.symlink_metadata().is_ok() {
         return Err(unwritable(ErrorKind::AlreadyExists.into()));
     }

@@ -10,10 +10,11 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::{self, Component, Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
+use super::paths::is_stream;
 use super::{CommandError, ParsedCommand, escape};
 use crate::storage::directory::{FORMAT, LOCK};
 
@@ -86,24 +87,6 @@ impl FileAccess {
             Some(_) => Ok(()),
         }
     }
-}
-
-/// Returns true for `-`: standard input for `load`, and standard output for `dump`. Other commands refuse it.
-pub fn is_stream(path: &Path) -> bool {
-    path.as_os_str() == "-"
-}
-
-/// Replaces the `~` of `~/NAME` by the home directory. Other names stay as they are, and so does this one without a home.
-pub fn expand_home(name: &str) -> String {
-    let rest = name.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(path::is_separator));
-    let Some(rest) = rest else { return name.to_owned() };
-    let home = std::env::home_dir().filter(|home| home.is_absolute());
-    home.and_then(|home| Some(home.to_str()?.to_owned() + rest)).unwrap_or_else(|| name.to_owned())
-}
-
-/// Returns the file that a value such as `file:~/times.txt` names, if it names one.
-pub fn named_by(value: &str) -> Option<PathBuf> {
-    value.strip_prefix(FILE_PREFIX).map(|name| expand_home(name).into())
 }
 
 /// Reads a whole file as text. Fails if it is larger than 16 MiB.
@@ -200,8 +183,6 @@ fn has_hidden_flag(_: &Path) -> bool {
     false
 }
 
-/// The prefix of a value that names a file: `latency file:PATH`.
-pub(super) const FILE_PREFIX: &str = "file:";
 const ONLY_NEW_FILES: &str = "the file exists, and a script may only create new files";
 /// Trust alone would not help: `dump` never overwrites.
 const EXISTING_FILE_HINT: &str = "remove the file, or choose another name; save --yes overwrites it only with --trust";

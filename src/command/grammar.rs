@@ -15,7 +15,7 @@ pub use query::Query;
 pub use table::SPECS;
 
 use super::topics::{self, TOPICS, Topic};
-use super::{UsageError, files, suggest, units};
+use super::{UsageError, paths, suggest, units};
 use crate::api::{HealScope, KillStage, Ycsb};
 use crate::cluster::EVENT_KINDS;
 use crate::types::{Level, Time, Version, named_enum};
@@ -175,7 +175,7 @@ impl ArgKind {
             Self::EventKind => one_of(&EVENT_KINDS.map(|(kind, _)| kind)),
             Self::Switch => one_of(&["on", "off"]),
             Self::Failover => one_of(&["failover"]),
-            Self::Path | Self::Lesson => Some(files::expand_home(text)),
+            Self::Path | Self::Lesson => Some(paths::expand_home(text)),
             _ => as_typed(true),
         }
     }
@@ -186,11 +186,11 @@ impl ArgKind {
             Self::Path => vec![typed.into()],
             Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
             Self::Lesson => vec![typed.into()],
-            Self::Latency => Vec::from_iter(files::named_by(typed)),
+            Self::Latency => Vec::from_iter(paths::named_by(typed)),
             // Either `file:PATH`, or words such as `w=file:PATH`.
             Self::Text => {
                 let values = typed.split_whitespace().filter_map(|word| Some(word.split_once('=')?.1));
-                values.chain([typed]).filter_map(files::named_by).collect()
+                values.chain([typed]).filter_map(paths::named_by).collect()
             }
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],

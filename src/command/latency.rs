@@ -1,7 +1,7 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
-use super::files::FILE_PREFIX;
-use super::{CommandError, UsageError, escape, files};
+use super::paths::FILE_PREFIX;
+use super::{CommandError, UsageError, escape, files, paths};
 use crate::api::latency::Latency;
 
 /// Parses `const:1`, `file:PATH` and so on.
@@ -9,7 +9,7 @@ use crate::api::latency::Latency;
 /// # Errors
 /// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
-    let Some(path) = files::named_by(spec) else {
+    let Some(path) = paths::named_by(spec) else {
         return Latency::parse(spec).map_err(|error| {
             let typed = escape::escaped(spec.as_bytes());
             UsageError::BadLatency { typed, at: error.at, expected: error.expected }.into()

@@ -8,7 +8,8 @@ use std::path::Path;
 use std::str::FromStr;
 
 use super::capacity_flags::CapacityFlags;
-use super::files::{self, TRUST_HINT};
+use super::files::TRUST_HINT;
+use super::paths;
 use super::{FileAccess, escape, latency};
 use crate::api::latency::Latency;
 use crate::cluster::ClusterConfig;
@@ -91,7 +92,7 @@ impl ScriptHeader {
                 "--seed" => header.seed = Some(number(value, 0..=u64::MAX).ok_or_else(wrong)?),
                 "--latency" => {
                     // The header is part of the script, so it may read only the files that the script's commands may.
-                    if let Some(path) = files::named_by(value) {
+                    if let Some(path) = paths::named_by(value) {
                         let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
                         let refusal = |rule| format!("`# with:` names {name}, but {rule} ({TRUST_HINT})");
                         access.check_read(&path).map_err(refusal)?;

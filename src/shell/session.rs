@@ -21,7 +21,7 @@ use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, files, parse};
+use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse, paths};
 use crate::engine::EngineCluster;
 use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
@@ -338,7 +338,7 @@ impl Session {
             return Err(UsageError::NodeOrKey { name }.into());
         }
         if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command)
-            && !files::is_stream(path)
+            && !paths::is_stream(path)
         {
             save::check_outside(path, self.data_dir.as_deref())?;
         }
@@ -372,10 +372,10 @@ impl Session {
     /// Refuses `load -` and `dump -` where their stream is in use.
     fn check_streams(&self, command: &Command) -> Result<(), UsageError> {
         let (command, place, instead) = match command {
-            Command::Load { path, .. } if files::is_stream(path) && !self.has_data_input => {
+            Command::Load { path, .. } if paths::is_stream(path) && !self.has_data_input => {
                 ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
             }
-            Command::Dump { path, .. } if files::is_stream(path) && self.output.format == OutputFormat::Json => {
+            Command::Dump { path, .. } if paths::is_stream(path) && self.output.format == OutputFormat::Json => {
                 ("dump -", "the JSON format", "name a file, or omit --format json")
             }
             _ => return Ok(()),

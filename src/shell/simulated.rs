@@ -18,7 +18,7 @@ use crate::command::findings::Findings;
 use crate::command::grammar::TransactionCommand;
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
-use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, files};
+use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, paths};
 use crate::page::{self, svg};
 use crate::types::{Key, Level, Levels, Time};
 
@@ -102,7 +102,7 @@ impl SimSession {
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
         // `dump -` can be repeated as it is.
-        let opens_file = parsed.opens_file() && !parsed.command.written_file().is_some_and(files::is_stream);
+        let opens_file = parsed.opens_file() && !parsed.command.written_file().is_some_and(paths::is_stream);
         let ParsedCommand { spec, command, .. } = parsed;
         let is_for_script =
             !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);

@@ -24,7 +24,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use crate::command::grammar::TransactionCommand;
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{
-    Command, CommandError, ProgressFn, Response, UsageError, escape, execute, files, repeat, step_text,
+    Command, CommandError, ProgressFn, Response, UsageError, escape, execute, paths, repeat, step_text,
 };
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
@@ -500,7 +500,7 @@ fn is_read(command: &Command) -> bool {
 
 /// Returns the hash of a plain file. A pipe has none: it can be read only once, and that is for `load`.
 fn hash_of(path: &Path) -> Option<u64> {
-    if files::is_stream(path) || !path.is_file() {
+    if paths::is_stream(path) || !path.is_file() {
         return None;
     }
     let mut file = File::open(path).ok()?;

@@ -3,8 +3,10 @@
 use serde::Serialize;
 
 use super::OperationMetrics;
-use crate::api::workload::MAX_RATE;
 use crate::types::{Level, Time, named_enum};
+
+/// The most requests per second. A simulation of so many runs in about real time.
+pub(crate) const MAX_RATE: usize = 100_000;
 
 /// The workload of clients.
 #[derive(Clone, Copy, PartialEq, Debug)]

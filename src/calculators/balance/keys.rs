@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::hashing::KeyLocator;
 use crate::calculators::layout::normalized;
 use crate::calculators::{Pool, QueryContext};
-use crate::command::{CommandError, bulk, escape, files, units};
+use crate::command::{CommandError, bulk, escape, paths, units};
 use crate::types::MAX_VALUE_CAP;
 
 /// The keys to count.
@@ -38,7 +38,7 @@ impl KeySource {
                 let keys = context.key_sizes()?;
                 KeySource::Session(keys.iter().map(|(token, _)| token.0).collect())
             }
-            Some(text) if let Some(path) = files::named_by(text) => KeySource::File(path),
+            Some(text) if let Some(path) = paths::named_by(text) => KeySource::File(path),
             _ => {
                 let count = |text: &str| units::count(text).filter(|count| (1..=10_000_000_000).contains(count));
                 let count = query.value("--keys", "a number from 1 to 10000M, file:PATH or session", count)?;

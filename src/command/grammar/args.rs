@@ -7,7 +7,7 @@ use std::vec::IntoIter;
 use super::{ArgKind, Command, Flag, HelpSubject, Query, Spec, level};
 use crate::api::RequestOptions;
 use crate::command::split::Word;
-use crate::command::{UsageError, escape, files, suggest, units};
+use crate::command::{UsageError, escape, paths, suggest, units};
 use crate::types::{Condition, KeyChange};
 
 /// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
@@ -98,7 +98,7 @@ impl Args {
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
         let named = kind.files(&text);
-        if named.iter().any(|path| files::is_stream(path)) && !["load", "dump"].contains(&self.spec.name) {
+        if named.iter().any(|path| paths::is_stream(path)) && !["load", "dump"].contains(&self.spec.name) {
             let expected = "a file name: only load and dump take - for standard input or output";
             let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument { command, usage, typed: "-".to_owned(), expected });

@@ -2,7 +2,7 @@
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
-use crate::api::workload::MAX_RATE;
+use crate::api::MAX_RATE;
 use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
