@@ -26,6 +26,19 @@ pub(crate) struct OpenTransaction {
     pub draft: TransactionDraft,
     /// The first step that has failed. After one, the transaction can only be aborted.
     pub failed_step: Option<FailedStep>,
+    /// True if it only stands in for one whose `begin` has failed.
+    is_stand_in: bool,
+}
+
+/// The transactions that a failed line spoils.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Spoils {
+    /// The line was a step of the current one.
+    Current,
+    /// The line was a `begin`. A spoiled transaction takes the steps after it, or they would run one by one.
+    New,
+    /// The line was a `switch` from outside any. The steps after it may be meant for each open one.
+    All,
 }
 
 /// A step of a transaction that has failed.
@@ -71,7 +84,10 @@ impl OpenTransactions {
         }
         // From now on `commit NAME` means the new one.
         self.take_indeterminate(&name);
-        self.open.push(OpenTransaction { name: name.clone(), draft: TransactionDraft::default(), failed_step: None });
+        // The user has corrected the `begin`, and should not find its stand-in again after the commit.
+        self.open.retain(|open| !open.is_stand_in);
+        let draft = TransactionDraft::default();
+        self.open.push(OpenTransaction { name: name.clone(), draft, failed_step: None, is_stand_in: false });
         self.changes += 1;
         Some(self.current.insert(name).clone())
     }
@@ -93,20 +109,25 @@ impl OpenTransactions {
 
     /// Like [`OpenTransactions::draft`], to add a read or a write.
     pub(crate) fn draft_mut(&mut self) -> Option<&mut TransactionDraft> {
-        self.current_mut().map(|open| &mut open.draft)
+        let position = self.position(self.current()?)?;
+        self.changes += 1;
+        Some(&mut self.open[position].draft)
     }
 
-    /// Spoils the current transaction, which keeps the first step that has failed. If there is none, the step was a `begin`,
-    /// and this opens one.
-    pub(crate) fn spoil(&mut self, step: FailedStep) {
-        if self.current.is_none() {
-            self.begin(None);
+    /// Spoils transactions, and makes one of them the current one. Each keeps the first step that has failed.
+    pub(crate) fn spoil(&mut self, which: Spoils, step: &FailedStep) {
+        match which {
+            Spoils::Current => {}
+            Spoils::New => _ = self.begin(None),
+            Spoils::All => self.current = self.open.last().map(|open| open.name.clone()),
         }
-        if self.failed_step().is_none()
-            && let Some(open) = self.current_mut()
-        {
-            open.failed_step = Some(step);
+        for open in &mut self.open {
+            if which == Spoils::All || Some(&open.name) == self.current.as_ref() {
+                open.failed_step.get_or_insert_with(|| step.clone());
+                open.is_stand_in |= which == Spoils::New;
+            }
         }
+        self.changes += 1;
     }
 
     /// Closes a transaction. If it was the current one, the newest of the others takes its place.
@@ -132,12 +153,6 @@ impl OpenTransactions {
         let position = self.indeterminate.iter().position(|(kept, _)| kept == name)?;
         self.changes += 1;
         Some(self.indeterminate.remove(position).1)
-    }
-
-    fn current_mut(&mut self) -> Option<&mut OpenTransaction> {
-        let position = self.position(self.current()?)?;
-        self.changes += 1;
-        Some(&mut self.open[position])
     }
 
     fn position(&self, name: &str) -> Option<usize> {

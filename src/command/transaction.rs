@@ -14,7 +14,7 @@ use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::{
     Backend, Diagnostic, Error, ErrorCode, FailedStep, KeyAction, KeyRequest, OpenTransaction, OpenTransactions,
-    RequestOptions, TransactionReport,
+    RequestOptions, Spoils, TransactionReport,
 };
 use crate::types::{Key, KeyChange, KeyWrite, Transaction, TransactionDraft, Value};
 
@@ -47,10 +47,10 @@ pub(super) fn control(backend: &mut impl Backend, command: TransactionCommand) -
             let sent = end_for_commit(backend.open_transactions()?, name)?;
             return explain(backend, sent, &options, verbose);
         }
-        TransactionCommand::Fail(step) => {
-            open.spoil(step);
-            let Err(spoiled) = check_not_spoiled(open) else { unreachable!("it has just been spoiled") };
-            return Err(spoiled.into());
+        TransactionCommand::Fail(which, step) => {
+            open.spoil(which, &step);
+            check_not_spoiled(open)?;
+            return Err(no_transaction(open, None).into());
         }
     };
     Ok(Response::Transaction(response))
@@ -77,7 +77,7 @@ fn end_for_commit(open: &mut OpenTransactions, name: Option<String>) -> Result<C
         return Ok(Commit { name: name.clone(), transaction, is_repeat: true });
     }
 
-    let OpenTransaction { name, draft, failed_step } = end(open, name)?;
+    let OpenTransaction { name, draft, failed_step, .. } = end(open, name)?;
     match failed_step {
         None => Ok(Commit { name, transaction: draft.into_transaction(), is_repeat: false }),
         Some(step) => {
@@ -267,7 +267,7 @@ pub(super) fn take_step(
     match (InTransaction { backend }).access(command) {
         Ok(accesses) => Ok(Response::Transaction(TransactionResponse::Accessed { name, accesses, is_quiet })),
         Err(error) => {
-            backend.open_transactions()?.spoil(FailedStep { text, code: error.code() });
+            backend.open_transactions()?.spoil(Spoils::Current, &FailedStep { text, code: error.code() });
             Err(error)
         }
     }

@@ -246,8 +246,8 @@ impl Session {
         self.interrupt.set(false);
         let flow = self.run(line, context)?;
         // Ctrl-C discards all input behind the running command, and that may have steps.
-        if self.interrupt.is_set() {
-            self.drop_input(&escape::abbreviated(line), None);
+        if self.interrupt.is_set() && self.is_in_transaction() {
+            self.drop_input(&String::from_utf8_lossy(line), None);
         }
 
         // The line may have written to the session's own cluster before it opened a lesson.
@@ -268,7 +268,7 @@ impl Session {
     pub fn run(&mut self, line: &[u8], context: LineContext) -> io::Result<Flow> {
         let statements = match split::statements(line) {
             Ok(statements) => statements,
-            Err(error) => return self.refuse_step(&escape::abbreviated(line), None, error.into(), context),
+            Err(error) => return self.refuse_step(&String::from_utf8_lossy(line), None, error.into(), context),
         };
 
         // `split::statements` has checked the whole line, so `flatten` drops no error.
@@ -408,7 +408,7 @@ impl Session {
         let step = self.step_of(&parsed.command, &text);
         let stopwatch = self.is_timing.then(MonotonicClock::start);
         let Some(answer) = self.execute(parsed, text, context.origin).transpose() else { return Ok(Flow::Continue) };
-        // The executor spoils the transaction, unless the step has failed before it got there, or is a `begin`.
+        // The executor spoils the transaction, unless the step has failed before it got there, or is a `begin` or a `switch`.
         if let (Some(text), Err(error)) = (step, &answer) {
             self.fail_step(&text, error.code());
         }

@@ -11,7 +11,7 @@ use super::save::{SaveTarget, SessionExport};
 use super::undo::{UndoLog, is_refusal};
 use super::{CtrlC, Printer, verdict};
 use crate::api::recording::{AsText, RecordedEvent, ShortKey};
-use crate::api::{Backend, Error, FailedStep, OpenReport, RequestOptions};
+use crate::api::{Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
@@ -140,13 +140,17 @@ impl SimSession {
         answer
     }
 
-    /// Spoils the current transaction by a step that was never executed. `back` undoes that, and the script repeats it.
-    pub fn fail_step(&mut self, step: FailedStep) {
+    /// Spoils transactions by a line that was never executed. `back` undoes that, and the script repeats it.
+    pub fn fail_step(&mut self, which: Spoils, step: FailedStep) {
         // The step may work in a script, or be cut short. This word is no command and no name, so it fails everywhere.
         let word = escape::quoted(format!("failed: {}", step.text).as_bytes());
-        let line = if self.cluster.transactions().current().is_some() { word } else { format!("begin {word}") };
+        let line = match which {
+            Spoils::Current => word,
+            Spoils::New => format!("begin {word}"),
+            Spoils::All => format!("switch {word}"),
+        };
         self.script.push(&line);
-        let command = Command::Transaction(TransactionCommand::Fail(step));
+        let command = Command::Transaction(TransactionCommand::Fail(which, step));
         drop(self.undo.execute(&mut self.cluster, &line, command, &mut |_| Ok(())));
     }
 

@@ -19,7 +19,7 @@ use tempfile::SpooledTempFile;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::CtrlC;
-use crate::api::Fault;
+use crate::api::{Fault, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
 use crate::command::grammar::TransactionCommand;
 use crate::command::numbers::{counted, duration_literal};
@@ -165,7 +165,7 @@ impl UndoLog {
         let command = match (&answer, cluster.transactions().failed_step()) {
             // A refused step has only spoiled its transaction. Its replay needs no file, and must read no key.
             (Err(CommandError::Usage(_)), Some(step)) if !has_played && step_text(&command).is_some() => {
-                Command::Transaction(TransactionCommand::Fail(step.clone()))
+                Command::Transaction(TransactionCommand::Fail(Spoils::Current, step.clone()))
             }
             _ => command,
         };

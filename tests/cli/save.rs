@@ -447,7 +447,11 @@ mod long {
 #[test]
 fn saved_script_repeats_failed_steps() {
     let steps = ["icnr b", "put b \"1", "count", "remove node1", "source missing.kvsim", "get b --via @nobody"];
-    for (start, step) in steps.map(|step| ("begin; put a 1", step)).into_iter().chain([("begin a b", "put a 1")]) {
+    for (start, step) in steps
+        .map(|step| ("begin; put a 1", step))
+        .into_iter()
+        .chain([("begin a b", "put a 1"), ("begin; switch; switch a", "")])
+    {
         let (script, _) = saved("a.kvsim", &["-c", &format!("{start}\n{step}\ncommit")]);
         let (_, errors) = crate::cli::json(&script, &[]);
         assert_eq!(errors.last().unwrap()["code"], "KV-E141", "{script}");

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::HelpSubject;
 use super::query::Query;
-use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KillStage, RequestOptions};
+use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KillStage, RequestOptions, Spoils};
 use crate::types::{KeyChange, Level, Time};
 
 /// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
@@ -134,7 +134,7 @@ pub enum TransactionCommand {
     /// `explain commit [NAME]`
     Explain { name: Option<String>, options: RequestOptions, verbose: bool },
     /// A step that has failed before it could be executed, such as a line that cannot be parsed. It has no syntax.
-    Fail(FailedStep),
+    Fail(Spoils, FailedStep),
 }
 
 /// A command that breaks the network, a clock, a disk or a process, or repairs it.

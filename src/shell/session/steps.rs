@@ -1,81 +1,79 @@
 //! Steps of a transaction that fail before they are executed: a line that cannot be parsed or is not allowed, a script that
 //! cannot be read, input that Ctrl-C discards. They spoil the transaction as any other failed step does.
 //!
-//! A `begin` that fails outside a transaction opens a spoiled one. Otherwise its steps would take effect one by one.
+//! Outside a transaction, a `begin` or a `switch` that fails leads into a spoiled one. Otherwise the steps after it would
+//! take effect one by one.
 
 use std::io;
 
 use super::{Flow, LineContext, Session};
-use crate::api::FailedStep;
+use crate::api::{FailedStep, Spoils};
 use crate::command::grammar::{self, TransactionCommand};
-use crate::command::{Command, CommandError, step_text};
+use crate::command::{Command, CommandError, escape, step_text};
 use crate::types::ErrorCode;
 
 impl Session {
-    /// Returns true if there is a current transaction, and none of its steps has failed.
-    fn can_commit(&mut self) -> bool {
-        self.subject.transactions().is_some_and(|open| open.current().is_some() && open.failed_step().is_none())
-    }
-
     pub(super) fn is_in_transaction(&mut self) -> bool {
         self.subject.transactions().is_some_and(|open| open.current().is_some())
     }
 
-    /// Returns the name of a command that was typed as `text`, if its failure would spoil a transaction.
+    /// Returns the transactions that `line` spoils if it is not run.
+    fn spoiled_by(&mut self, line: &str) -> Option<Spoils> {
+        let open = self.subject.transactions()?;
+        if open.current().is_some() {
+            return open.failed_step().is_none().then_some(Spoils::Current);
+        }
+        entered_by(line).filter(|which| *which == Spoils::New || !open.names().is_empty())
+    }
+
+    /// Returns the name of a command that was typed as `text`, if its failure may spoil a transaction.
     pub(super) fn step_of(&mut self, command: &Command, text: &str) -> Option<String> {
-        match command {
-            Command::Transaction(TransactionCommand::Begin { .. }) if !self.is_in_transaction() => {
-                Some(text.to_owned())
-            }
-            _ if !self.can_commit() => None,
-            Command::Source { .. } => Some(text.to_owned()),
-            _ => step_text(command),
+        match (command, self.is_in_transaction()) {
+            (Command::Transaction(TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. }), false)
+            | (Command::Source { .. }, true) => Some(text.to_owned()),
+            (_, true) => step_text(command),
+            (_, false) => None,
         }
     }
 
-    /// Like [`Session::refuse`], for a line that may have been a step.
+    /// Like [`Session::refuse`], for a `line` that may have had steps.
     pub(super) fn refuse_step(
         &mut self,
-        text: &str,
+        line: &str,
         name: Option<&str>,
         error: CommandError,
         context: LineContext,
     ) -> io::Result<Flow> {
         if let Some(simulated) = self.subject.simulated() {
-            simulated.record_command(text);
+            simulated.record_command(&shown(line));
         }
         // Between the two, as the effect of a command would be: `back` cuts the recording there.
-        self.fail_step(text, error.code());
+        self.fail_step(line, error.code());
         if let Some(simulated) = self.subject.simulated() {
             simulated.record_answer(Err(&error));
         }
         self.fail(name, error, context)
     }
 
-    /// Spoils the current transaction, if there is one, because input that may have had steps was not run.
-    pub fn drop_input(&mut self, text: &str, code: Option<ErrorCode>) {
-        if self.can_commit() {
+    /// Spoils the transactions for which input that was not run may have had steps.
+    pub fn drop_input(&mut self, line: &str, code: Option<ErrorCode>) {
+        if self.spoiled_by(line).is_some() {
             if let Some(simulated) = self.subject.simulated() {
-                simulated.record_command(text);
+                simulated.record_command(&shown(line));
             }
-            self.fail_step(text, code);
+            self.fail_step(line, code);
             self.note_if_spoiled();
         }
     }
 
-    /// Spoils the current transaction, or the one that `text` would have begun.
-    pub(super) fn fail_step(&mut self, text: &str, code: Option<ErrorCode>) {
-        let spoils = if self.is_in_transaction() { self.can_commit() } else { leaves_transaction_open(text) };
-        if !spoils {
-            return;
-        }
-        let end = text.floor_char_boundary(MAX_STEP_BYTES);
-        let text = if end < text.len() { format!("{}…", &text[..end]) } else { text.to_owned() };
-        let step = FailedStep { text, code };
+    /// Spoils the current transaction, or those that `line` would have entered.
+    pub(super) fn fail_step(&mut self, line: &str, code: Option<ErrorCode>) {
+        let Some(which) = self.spoiled_by(line) else { return };
+        let step = FailedStep { text: shown(line), code };
         if let Some(simulated) = self.subject.simulated() {
-            simulated.fail_step(step);
+            simulated.fail_step(which, step);
         } else if let Some(open) = self.subject.transactions() {
-            open.spoil(step);
+            open.spoil(which, &step);
         }
     }
 
@@ -105,12 +103,22 @@ impl Session {
     }
 }
 
-/// Guesses whether a line that may not be valid has a `begin` without its `commit` or `abort`.
-fn leaves_transaction_open(line: &str) -> bool {
-    let mut names =
-        line.rsplit(';').filter_map(|statement| Some(grammar::find(statement.split_whitespace().next()?)?.name));
-    names.find(|name| ["begin", "commit", "abort"].contains(name)) == Some("begin")
+/// Guesses whether a line that may not be valid ends inside a transaction, by a `begin` or by a `switch NAME`.
+fn entered_by(line: &str) -> Option<Spoils> {
+    for statement in line.rsplit([';', '\n']) {
+        let mut words = statement.split_whitespace();
+        let Some(typed) = words.next() else { continue };
+        match grammar::find(typed).map(|spec| spec.name) {
+            Some("begin") => return Some(Spoils::New),
+            None if grammar::nearest(typed) == Some("begin") => return Some(Spoils::New),
+            Some("switch") => return words.next().map(|_| Spoils::All),
+            Some("commit" | "abort") => return None,
+            _ => {}
+        }
+    }
+    None
 }
 
-/// The most of a line that an error repeats.
-const MAX_STEP_BYTES: usize = 60;
+fn shown(line: &str) -> String {
+    escape::abbreviated(line.as_bytes())
+}
