@@ -149,8 +149,12 @@ fn on_input(session: &mut Session, input: PageInput, panel: &mut Panel) -> Resul
             return Ok(());
         }
         // The notice stays while it has the button that brings dropped commands back.
-        PageInput::Line(line) => {
-            (Ok(if simulated.branches.is_empty() { None } else { panel.notice.take() }), Some(line))
+        PageInput::Line { line, refused } => {
+            let notice = if simulated.branches.is_empty() { None } else { panel.notice.take() };
+            if let Some(refused) = refused {
+                session.drop_input(&refused.text, Some(refused.code));
+            }
+            (Ok(notice), Some(line))
         }
         // Writes on a disk are dropped only by the button that says so.
         PageInput::Continue(PastMoment { line: Some(_), .. }) if has_directory => {

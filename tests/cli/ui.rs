@@ -144,6 +144,28 @@ fn streamed_updates_match_recording() {
     assert_eq!(ui.end("a.jsonl").lines().skip(1).map(parsed).collect::<Vec<_>>(), ui.events);
 }
 
+/// The server refuses these steps before the session sees them.
+#[test]
+fn refused_line_spoils_its_transaction() {
+    let mut ui = Ui::start(&[]);
+    ui.run("begin; put a 1");
+    let head = format!("POST /command{} HTTP/1.0\r\nHost: {}\r\nContent-Length: 2000000\r\n\r\n", ui.query, ui.host);
+    let mut too_long = TcpStream::connect(&ui.host).unwrap();
+    too_long.write_all(head.as_bytes()).unwrap();
+    assert!(BufReader::new(too_long).lines().next().unwrap().unwrap().contains(" 413 "));
+    ui.run("commit");
+    assert_eq!([ui.count("t1 is aborted"), ui.count("COMMIT")], [1, 0]);
+
+    // The long command keeps the session busy, until its queue is full.
+    ui.post("/command", "advance 10000h");
+    while ui.post("/command", "clock") == 204 {}
+    assert_eq!(["begin", "put a 1"].map(|line| ui.post("/command", line)), [503; 2]);
+    ui.post("/stop", "");
+    ui.wait(|update| update["events"].to_string().contains("event hash"));
+    ui.run("commit");
+    assert_eq!(ui.count("t2 is aborted"), 1);
+}
+
 #[test]
 fn sighup_saves_session() {
     let mut ui = Ui::start(&["--save", "a.kvsim"]);

@@ -13,9 +13,9 @@
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use std::{future, io};
@@ -42,13 +42,13 @@ use crate::page::layers::{self, Preview};
 use crate::page::{LiveState, json};
 use crate::server::Termination;
 use crate::types::clock::boot_id::random;
-use crate::types::{MAX_COPIES, MAX_VNODES, Time};
+use crate::types::{ErrorCode, MAX_COPIES, MAX_VNODES, Time};
 
 /// An input from the page.
 #[derive(Debug)]
 pub enum PageInput {
-    /// A line for the prompt.
-    Line(Vec<u8>),
+    /// A line for the prompt, with those that were `refused` since the line before.
+    Line { line: Vec<u8>, refused: Option<RefusedLines> },
     /// The virtual seconds that are to pass in each real second.
     Speed(f64),
     /// The session is to go on from a moment in its past.
@@ -59,6 +59,13 @@ pub enum PageInput {
     Replay(OtherRing),
     /// Such a ring is only to be drawn.
     Preview(OtherRing, oneshot::Sender<Option<Preview>>),
+}
+
+/// Lines that did not reach the session. They may have been steps of a transaction.
+#[derive(Clone, Debug)]
+pub struct RefusedLines {
+    pub text: String,
+    pub code: ErrorCode,
 }
 
 /// A moment of a session, and perhaps a line to run there.
@@ -110,6 +117,7 @@ struct UiState {
     query: String,
     html: Bytes,
     inputs: SyncSender<PageInput>,
+    refused: Mutex<Option<RefusedLines>>,
     /// The state, and the number of states before it.
     state: watch::Sender<(u64, Arc<LiveState>)>,
     complete: Completer,
@@ -134,6 +142,7 @@ impl UiServer {
             query: format!("token={:016x}{:016x}", random(), random()),
             html: html.into(),
             inputs: sender,
+            refused: Mutex::default(),
             state: watch::Sender::default(),
             complete,
             interrupt,
@@ -143,7 +152,7 @@ impl UiServer {
         let router = Router::new()
             .route("/", get(async |ui: Ui| page(ui.html.clone())))
             .route("/updates", get(updates))
-            .route("/command", post(async |ui: Ui, body| ui.send(PageInput::Line(read(body).await?))))
+            .route("/command", post(async |ui: Ui, body| ui.send_line(read(body).await)))
             .route("/speed", post(speed))
             .route("/continue", post(async |ui: Ui, body| ui.send(PageInput::Continue(parse(body).await?))))
             .route("/undo", post(async |ui: Ui| ui.send(PageInput::Undo)))
@@ -209,6 +218,26 @@ impl UiState {
         let busy = |_| HttpError::busy("too many commands are queued", "wait for the running command, or stop it");
         self.inputs.try_send(input).map_err(busy)?;
         Ok(StatusCode::NO_CONTENT)
+    }
+
+    /// Passes a line to the session. If it is refused, the session learns that with the next line.
+    fn send_line(&self, line: Result<Vec<u8>, HttpError>) -> Result<StatusCode, HttpError> {
+        let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
+        let (text, code) = match &line {
+            Ok(line) => (String::from_utf8_lossy(line).into_owned(), ErrorCode::Unavailable),
+            Err(_) => ("a line that did not arrive whole".to_owned(), ErrorCode::Usage),
+        };
+        let sent = line.and_then(|line| self.send(PageInput::Line { line, refused: refused.clone() }));
+        *refused = sent.is_err().then(|| {
+            // The earlier lines may have had a `begin`.
+            let earlier = refused.take().map_or(String::new(), |earlier| earlier.text + "\n");
+            let all = earlier + &text;
+            RefusedLines {
+                text: all[all.ceil_char_boundary(all.len().saturating_sub(MAX_LINE_BYTES))..].to_owned(),
+                code,
+            }
+        });
+        sent
     }
 
     fn present(&self) -> (u64, Arc<LiveState>) {

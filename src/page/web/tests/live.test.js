@@ -68,7 +68,7 @@ pageTest("a pasted session runs its commands, and Stop ends a long one", async (
   await openUi(page, t);
   await page.locator("#prompt").evaluate((input) => {
     const clipboardData = new DataTransfer();
-    clipboardData.setData("text", "kvsim> kill node2\nnode2 is down\nkvsim> advance 10000h");
+    clipboardData.setData("text", "kvsim t1> kill node2\nnode2 is down\nkvsim> advance 10000h");
     input.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
   });
   await shows(page, ".node.down", "node2");

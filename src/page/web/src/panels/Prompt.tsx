@@ -62,7 +62,7 @@ export function Prompt() {
       .filter((line) => line.trim());
     if (lines.length < 2) return;
     event.preventDefault();
-    const prompted = lines.flatMap((line) => /^\s*kvsim> (.*)/.exec(line)?.[1] ?? []);
+    const prompted = lines.flatMap((line) => /^\s*kvsim(?: \w+!?)?> (.*)/.exec(line)?.[1] ?? []);
     (prompted.length ? prompted : lines).forEach(send);
   }
 
