@@ -160,7 +160,7 @@ impl Commit {
         } else if error.code() == ErrorCode::ConditionFailed {
             let message = format!("{name} may have committed already, and is not repeated: {}", cause.message);
             let hint = "its earlier commit or another client has changed that key: read its keys in a new transaction, \
-                        and redo it only if they lack its writes";
+                        and redo it only if they lack its writes and no other client writes them (kvsim guide transactions)";
             return Error::Relayed(unknown(message).hint(hint));
         } else {
             let first = cause.hint.map_or(String::new(), |hint| format!("{hint}; then "));

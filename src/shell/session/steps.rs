@@ -87,7 +87,8 @@ impl Session {
         for name in open.indeterminate_names().into_iter().filter(|_| keeps_data) {
             self.output.note(&format!(
                 "{name} may or may not have committed, and another session cannot repeat it: wait until its timeout has \
-                 passed, read its keys in a transaction, and redo it only if they lack its writes"
+                 passed, read its keys in a transaction, and redo it only if they lack its writes and no other client \
+                 writes them"
             ));
         }
     }
