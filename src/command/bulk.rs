@@ -324,9 +324,12 @@ pub(super) fn dump(
     }
 
     let Scanned { found, skipped } = backend.scan()?;
-    if lacks_a_range(backend, &skipped) {
-        let problem = format!("some keys have no replica that is up (down: {})", skipped.join(", "));
-        return Err(failure(&problem, "bring nodes back, or give their keys up with removenode --force"));
+    if lacks_a_range(backend, &skipped, options) {
+        let problem = format!("too few replicas of some keys are up (down: {})", skipped.join(", "));
+        return Err(failure(
+            &problem,
+            "bring nodes back; or risk missing keys, with a lower --consistency or removenode --force",
+        ));
     }
     let notes = skipped_note(&skipped);
 
@@ -390,7 +393,7 @@ fn write_lines(
 /// Reads every key as [`dump`] does, but writes no file.
 pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     let Ok(Scanned { found, skipped }) = backend.scan() else { return };
-    if lacks_a_range(backend, &skipped) {
+    if lacks_a_range(backend, &skipped, options) {
         return;
     }
     for key in found {
@@ -400,13 +403,19 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     }
 }
 
-/// Returns true if all replicas of some range were `skipped`. A scan then cannot even tell which keys are missing.
-fn lacks_a_range(backend: &mut impl Backend, skipped: &[String]) -> bool {
+/// Returns true if so many replicas of some range were `skipped` that a read would fail. The others may lack acknowledged
+/// keys, and a scan cannot even tell which.
+fn lacks_a_range(backend: &mut impl Backend, skipped: &[String], options: &RequestOptions) -> bool {
     if skipped.is_empty() {
         return false;
     }
+    let Ok(usual) = backend.administration().map(|administration| administration.default_levels()) else { return true };
+    let level = options.level.unwrap_or(usual.read);
     let Ok(inspection) = backend.inspection() else { return true };
-    inspection.ring_report().tokens.iter().any(|token| token.replicas.iter().all(|node| skipped.contains(node)))
+    inspection.ring_report().tokens.iter().any(|token| {
+        let up = token.replicas.iter().filter(|node| !skipped.contains(node));
+        up.count() < level.need(token.replicas.len())
+    })
 }
 
 /// Returns a note that names the nodes whose keys are missing from a list or a count.

@@ -188,6 +188,13 @@ fn killed_dump_leaves_no_file() {
     assert!(!home.path("work/all").exists());
 }
 
+/// The replica that is up has missed every key, so no read fails.
+#[test]
+fn dump_refuses_without_a_read_quorum() {
+    let output = crate::cli::run("kill node3; fill 5; kill node1; kill node2; restart node3; dump -", &[]);
+    assert!(text(&output.stderr).contains("too few replicas of some keys are up"), "{output:?}");
+}
+
 #[test]
 fn dump_refuses_when_all_replicas_of_a_range_are_down() {
     let home = Home::new();
@@ -197,7 +204,7 @@ fn dump_refuses_when_all_replicas_of_a_range_are_down() {
         (output.status.code(), text(&[output.stdout, output.stderr].concat()))
     };
     let (code, said) = dump("1");
-    assert!(code == Some(1) && said.contains("some keys have no replica that is up (down: node1)"), "{said}");
+    assert!(code == Some(1) && said.contains("too few replicas of some keys are up (down: node1)"), "{said}");
     assert!(!home.path("work/keys.tsv").exists());
 
     let (code, said) = dump("3");
