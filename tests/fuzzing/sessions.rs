@@ -70,7 +70,7 @@ pub fn judge_back(bytes: &[u8]) {
     let (_, undone) = run(change, &last, "back");
 
     let first = |state: &[Value], name: &str| state.iter().find(|object| object["command"] == name).cloned().unwrap();
-    let is_in_transaction = first(&before_last, "commit")["message"].as_str().is_none_or(|it| !it.contains("in no"));
+    let is_in_transaction = first(&before_last, "commit")["code"] != "KV-E401";
     let has_played = first(&after_last, "clock") != first(&before_last, "clock");
     let is_read =
         ["get ", "mget ", "exists ", "explain get ", "check --history"].iter().any(|name| last.starts_with(name));
