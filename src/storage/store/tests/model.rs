@@ -232,11 +232,7 @@ impl Machine {
                 self.record(|state| state.recovering = recovering);
             }
             Action::Maintain(steps) => (0..steps).for_each(|_| self.maintain()),
-            Action::Verify => {
-                // It writes what it reads, and syncs nothing.
-                assert_sound(&self.store);
-                self.committed();
-            }
+            Action::Verify => assert_sound(&self.store),
             Action::Kill => {
                 let may_be = self.uncommitted.clone();
                 self.reopen(self.disk.after_kill(), &may_be);
