@@ -78,8 +78,14 @@ impl RestoreWait {
         health: &dyn Fn(NodeId) -> Option<DataHealth>,
     ) -> RestoreWait {
         let record = topology.record();
-        let is_up = |node| health(node).is_some();
-        let is_recovering = |node| health(node).is_some_and(|health| health.recovering);
+        // These are asked for every range, and for every request that fails.
+        let everyone = topology.nodes();
+        let nodes = || everyone.iter().map(|member| member.id).chain(record.voters.iter().copied());
+        let down: Vec<NodeId> = nodes().filter(|node| health(*node).is_none()).collect();
+        let unsound: Vec<NodeId> =
+            nodes().filter(|node| health(*node).is_some_and(|health| health.recovering)).collect();
+        let is_up = |node| !down.contains(&node);
+        let is_recovering = |node| unsound.contains(&node);
         let can_vote = |node| health(node).is_some_and(|health| !health.lost_vote);
 
         let donors = recovering.iter().flat_map(|node| awaited_by(topology, *node, is_up, is_recovering));
