@@ -16,3 +16,20 @@ fn len_caches_completeness_per_epoch() {
     store.add_server("another").unwrap();
     assert!(!is_added_up());
 }
+
+/// A loop that skips errors must end, and the keys must still be there after the closure.
+#[test]
+fn iterator_is_refused_once_in_a_closure() {
+    let store = KeyValueStore::new();
+    store.add_server("a").unwrap();
+    store.set("apple", "red").unwrap();
+    let mut pairs = store.iter();
+    let mut seen = Vec::new();
+    let result = store.transaction(|_| {
+        seen = pairs.by_ref().take(3).map(|pair| pair.is_ok()).collect();
+        Ok::<(), Error>(())
+    });
+    assert!(result.is_err());
+    assert_eq!(seen, [false]);
+    assert!(pairs.next().unwrap().is_ok());
+}
