@@ -96,10 +96,10 @@ pub(super) fn load(
         0 => CommandError::file(&name, &problem, "nothing was changed", remedy),
         _ => CommandError::file(&name, &problem, &format!("{} acknowledged", lines_are(lines)), remedy),
     };
-    let refused = |FailedPut { number, last_sent, error }| CommandError::Load {
+    let refused = |FailedPut { number, last_sent, error }, file: &PairReader| CommandError::Load {
         path: name.clone(),
-        line: number,
-        last_sent,
+        line: file.line_of(number),
+        last_sent: file.line_of(last_sent),
         source: error,
     };
 
@@ -112,7 +112,8 @@ pub(super) fn load(
         }
         match file.next_pair() {
             Ok(Some(Pair { key, value, ttl })) => {
-                puts.put(backend, &key, &value, &RequestOptions { ttl, ..options.clone() }).map_err(refused)?;
+                let options = RequestOptions { ttl, ..options.clone() };
+                puts.put(backend, &key, &value, &options).map_err(|failed| refused(failed, &file))?;
             }
             Ok(None) => break Ok(true),
             Err(problem) => break Err(problem),
@@ -123,8 +124,8 @@ pub(super) fn load(
         }
     };
 
-    puts.finish(backend).map_err(refused)?;
-    let lines = puts.acknowledged;
+    puts.finish(backend).map_err(|failed| refused(failed, &file))?;
+    let lines = file.line_of(puts.acknowledged);
     if is_done.map_err(|problem| failure(problem, lines))? {
         // Otherwise a session that ends here would leave the last keys on a quorum only.
         backend.finish_writes();
@@ -216,8 +217,13 @@ impl PairReader {
         }
         let is_csv = self.pairs == 1 && !text.contains(&b'\t') && text.iter().any(|byte| matches!(byte, b',' | b';'));
         let remedy = if is_csv { "save the file as tab-separated text" } else { "fix the line and load again" };
-        let malformed = |what| (format!("line {} {what}", self.pairs), remedy);
+        let malformed = |what| (format!("line {} {what}", self.line_of(self.pairs)), remedy);
         parse_line(text, self.max_value).map(Some).map_err(malformed)
+    }
+
+    /// Returns the line of the pair with this `number`, both counted from 1; and 0 for 0.
+    fn line_of(&self, number: u64) -> u64 {
+        number + u64::from(self.is_exact && number > 0)
     }
 
     fn progress(&self, puts: &PutWindow<impl Backend>) -> LoadProgress {

@@ -146,6 +146,15 @@ fn other_formats_of_a_spreadsheet_are_named() {
 }
 
 #[test]
+fn errors_count_the_header_as_a_line() {
+    for bad in ["no tab\n", "\tno key\n"] {
+        let (_, result) = loaded(&[EXACT, b"a\t1\n", bad.as_bytes()].concat());
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("line 3 ") && error.contains("the first 2 lines are acknowledged"), "{error}");
+    }
+}
+
+#[test]
 fn utf_16_is_refused() {
     for text in ["\u{feff}я\t1\n", "a\t1\nb\t2\n", "a\t\r\n"] {
         for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
