@@ -1,6 +1,7 @@
 //! `--connect`: the prompt on a server that the test runs. kvsim must leave that server's keys alone.
 
 use std::fs;
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -147,6 +148,28 @@ fn dump_is_refused_without_the_ttls() {
     let server = Server::start("redis", "redis-server --port PORT --rename-command PTTL hidden");
     assert_eq!(server.run("put a 1 --ttl 1h; dump a.tsv").codes().len(), 1);
     assert!(!server.folder.path().join("a.tsv").exists());
+}
+
+/// Another client keeps replacing a value that has a TTL by one that has none.
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn dump_pairs_each_value_with_its_own_ttl() {
+    let server = Server::redis();
+    server.run("put a kept");
+    let mut writer = TcpStream::connect(server.url.trim_start_matches("redis://")).unwrap();
+    writer.write_all(b"CLIENT REPLY OFF\r\n").unwrap();
+    let dumps = Vec::from_iter((0..100).map(|number| format!("dump {number}.tsv")));
+    std::thread::scope(|scope| {
+        let dumping = scope.spawn(|| server.run(&dumps.join("; ")));
+        for write in ["SET a timed EX 1000\r\n", "SET a kept\r\n"].iter().cycle().take_while(|_| !dumping.is_finished())
+        {
+            writer.write_all(write.as_bytes()).unwrap();
+        }
+    });
+    for number in 0..100 {
+        let line = fs::read_to_string(server.folder.path().join(format!("{number}.tsv"))).unwrap();
+        assert_eq!(line.contains("timed"), line.contains("ttl="), "{line}");
+    }
 }
 
 #[test]

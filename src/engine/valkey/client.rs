@@ -159,6 +159,28 @@ impl Client for ValkeyClient {
     }
 }
 
+/// Returns the reply to a GET, and the TTL of that value. One transaction reads both: a write in between would give the
+/// old value the new one's TTL, or none.
+fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Time>), Error> {
+    connection.ask(&["MULTI"])?;
+    let queued = [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
+    let executed = connection.send(&["EXEC"], false)?;
+    // A redirection or a refusal counts for the whole request: the value must not pass as permanent.
+    if let Some(error) = queued.iter().chain([&executed]).find(|reply| matches!(reply, Reply::Error(_))) {
+        return Ok((error.clone(), None));
+    }
+
+    let Reply::Array(replies) = executed else { return Err(refused(&connection.node, UNEXPECTED)) };
+    match <[Reply; 2]>::try_from(replies) {
+        Ok([value, Reply::Integer(ms @ 0..)]) => {
+            Ok((value, Some(Time(ms.unsigned_abs().max(1).saturating_mul(1_000)))))
+        }
+        // A negative number stands for a key without a TTL, or without a value.
+        Ok([value, Reply::Integer(_)]) => Ok((value, None)),
+        _ => Err(refused(&connection.node, UNEXPECTED)),
+    }
+}
+
 /// Sends a request to one node. A write then waits until `needed` nodes have it.
 fn attempt(
     connection: &mut Connection,
@@ -175,22 +197,11 @@ fn attempt(
     if is_asking {
         connection.ask(&["ASKING"])?;
     }
-    let mut reply = connection.send(&command(request)?, request.is_write())?;
-    let mut ttl = None;
-    if request.reads_ttl && bulk(&reply).is_some() {
-        if is_asking {
-            connection.ask(&["ASKING"])?;
-        }
-        match connection.send(&[b"PTTL", request.key.bytes()], false)? {
-            Reply::Integer(NO_TTL) => {}
-            Reply::Integer(ms @ 1..) => ttl = Some(Time(ms.unsigned_abs().saturating_mul(1_000))),
-            // The value has expired or been deleted since the GET.
-            Reply::Integer(_) => reply = Reply::Null,
-            // A redirection or a refusal counts for the whole request: the value must not pass as permanent.
-            error @ Reply::Error(_) => reply = error,
-            _ => return Err(refused(&connection.node, UNEXPECTED)),
-        }
-    }
+    let (reply, ttl) = if request.reads_ttl {
+        get_with_ttl(connection, request.key.bytes())?
+    } else {
+        (connection.send(&command(request)?, request.is_write())?, None)
+    };
     if reads_any_copy {
         connection.send(&["READWRITE"], false)?;
     }
@@ -284,5 +295,3 @@ fn bulk(reply: &Reply) -> Option<&[u8]> {
 }
 
 const MAX_REDIRECTIONS: usize = 5;
-/// The reply of PTTL for a value that never expires.
-const NO_TTL: i64 = -1;
