@@ -70,7 +70,13 @@ export function connect() {
 
 async function post(path: string, body?: string): Promise<string | undefined> {
   try {
-    const response = await fetch(path + location.search, { method: "POST", body });
+    const request = () => fetch(path + location.search, { method: "POST", body });
+    let response = await request();
+    // A long paste fills kvsim's queue. A refused line was not run, and the later ones must not overtake it.
+    while (path === "/command" && response.status === 503) {
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      response = await request();
+    }
     const text = await response.text();
     refusal.value = response.ok ? "" : `kvsim refused the request: ${text || response.status}`;
     return response.ok ? text : undefined;

@@ -79,6 +79,19 @@ pageTest("a pasted session runs its commands, and Stop ends a long one", async (
   assert.match(await page.textContent(".answer.error"), /advance stopped/);
 });
 
+pageTest("a line that finds the queue full is sent again", async (page, t) => {
+  await openUi(page, t);
+  await page.evaluate(() => {
+    const real = window.fetch;
+    let refusals = 2;
+    window.fetch = async (url, options) =>
+      url.startsWith("/command") && refusals-- > 0 ? new Response("", { status: 503 }) : real(url, options);
+  });
+  await page.fill("#prompt", "kill node2");
+  await page.press("#prompt", "Enter");
+  await shows(page, ".node.down", "node2");
+});
+
 pageTest("one button runs and stops time, and the page notices the end of kvsim", async (page, t) => {
   const server = await openUi(page, t);
   assert.equal(await page.locator("select").count(), 1);
