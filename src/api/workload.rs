@@ -4,7 +4,8 @@
 //! [answer](Workload::on_answer). That says whether another attempt follows. All times count from the start of the run.
 //!
 //! Clients use the keys `client:0`, `client:1` and so on, and every attempt to write has a new value. So each key of
-//! their history can be judged by the fast check for unique values.
+//! their history can be judged by the fast check for unique values. [Probes](ClientsOptions::has_probes) go to the keys
+//! `client:once:..` and `client:counter:..`.
 //!
 //! A latency runs from the start of a request to its end, over all attempts. No sample is invented. In a closed loop a
 //! request that timed out counts with the time that its client waited. A waiting client sends nothing, so a long pause is
@@ -27,8 +28,10 @@ use super::report::{
 use super::request::KeyAction;
 use super::stats::{OpStats, OpStatus};
 use crate::types::rng::Rng;
-use crate::types::{LimitError, Time};
+use crate::types::{KeyChange, LimitError, Time};
 
+/// The start of all keys of the clients.
+pub(crate) const KEY_PREFIX: &str = "client:";
 /// The largest number of clients.
 pub const MAX_CLIENTS: usize = 1_000;
 
@@ -46,6 +49,7 @@ pub(crate) struct Workload {
     retry_tokens: f64,
     reads: OpStats,
     writes: OpStats,
+    increments: OpStats,
     empty_reads: u64,
     unsent: u64,
     timeline: Timeline,
@@ -56,12 +60,33 @@ pub(crate) struct Workload {
 pub struct WorkloadRequest {
     key: u64,
     is_write: bool,
+    probe: Option<Probe>,
     /// True while its next attempt is a get. A write of [`Ycsb::F`] begins with one.
     reads_next: bool,
     arrived: Time,
     retries: usize,
     /// True if one of its attempts may have had an effect.
     is_indeterminate: bool,
+}
+
+/// A write whose loss no later write can hide.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Probe {
+    /// A put of a new key. Each attempt has its own.
+    NewKey,
+    /// An increment of the counter with this number.
+    Counter(u64),
+}
+
+impl Probe {
+    /// Draws the probe that takes the place of a write, if one does.
+    fn draw(rng: &mut Rng) -> Option<Probe> {
+        match rng.below(16) {
+            0 | 1 => Some(Probe::NewKey),
+            2 => Some(Probe::Counter(rng.below(COUNTERS))),
+            _ => None,
+        }
+    }
 }
 
 impl Workload {
@@ -104,6 +129,7 @@ impl Workload {
             retry_tokens: MAX_RETRY_TOKENS,
             reads: OpStats::default(),
             writes: OpStats::default(),
+            increments: OpStats::default(),
             empty_reads: 0,
             unsent: 0,
             timeline: Timeline::new(options.duration, options.every),
@@ -134,20 +160,31 @@ impl Workload {
         let is_insert = is_write && matches!(self.options.ycsb, Some(Ycsb::Load | Ycsb::D));
         let key = if is_insert { self.keys.next_new() } else { existing };
         let reads_next = !is_write || self.options.ycsb == Some(Ycsb::F);
-        WorkloadRequest { key, is_write, reads_next, arrived, retries: 0, is_indeterminate: false }
+        let probe = if is_write && self.options.has_probes { Probe::draw(rng) } else { None };
+        WorkloadRequest { key, is_write, probe, reads_next, arrived, retries: 0, is_indeterminate: false }
     }
 
     /// Returns the key and the action of a request's next attempt.
     pub(crate) fn attempt(&mut self, request: &WorkloadRequest) -> (String, KeyAction) {
         self.timeline.on_attempt();
-        let key = format!("client:{}", request.key);
+        let key = format!("{KEY_PREFIX}{}", request.key);
         if request.reads_next {
             return (key, KeyAction::Get);
         }
         self.writes_begun += 1;
-        let mut value = format!("{}.{}", self.started.0, self.writes_begun).into_bytes();
-        value.resize(value.len().max(self.options.value_size), b'.');
-        (key, KeyAction::Put(value.into()))
+        let unique = format!("{}.{}", self.started.0, self.writes_begun);
+        match request.probe {
+            Some(Probe::Counter(nth)) => {
+                (format!("{KEY_PREFIX}counter:{nth}"), KeyAction::Change(KeyChange::Increment(1)))
+            }
+            // These keys add up, so their values stay short.
+            Some(Probe::NewKey) => (format!("{KEY_PREFIX}once:{unique}"), KeyAction::Put(unique.as_bytes().into())),
+            None => {
+                let mut value = unique.into_bytes();
+                value.resize(value.len().max(self.options.value_size), b'.');
+                (key, KeyAction::Put(value.into()))
+            }
+        }
     }
 
     /// Takes the answer to an attempt, which its client has at the time `now`. Unless the request has ended, returns it
@@ -214,7 +251,11 @@ impl Workload {
             Load::Clients(_) => status != OpStatus::Failed,
             Load::Rate(_) => status == OpStatus::Ok,
         };
-        let stats = if request.is_write { &mut self.writes } else { &mut self.reads };
+        let stats = match request.probe {
+            Some(Probe::Counter(_)) => &mut self.increments,
+            _ if request.is_write => &mut self.writes,
+            _ => &mut self.reads,
+        };
         stats.ended(status, has_latency.then_some(took));
         self.timeline.on_end((status == OpStatus::Ok).then_some(took));
     }
@@ -232,17 +273,18 @@ impl Workload {
 
     /// Returns the report of a run that `took` this long, without the parts that only its driver knows.
     pub(crate) fn report(&self, took: Time) -> ClientsReport {
-        let all = OpStats::sum([&self.reads, &self.writes]);
+        let all = OpStats::sum([&self.reads, &self.writes, &self.increments]);
         let overall = all.report("all");
         let threshold = Time(overall.p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
         let (requests, waited) = all.slower_than(threshold);
         let is_closed = matches!(self.options.load, Load::Clients(_));
 
         let writes = self.writes.report(if self.options.ycsb == Some(Ycsb::F) { "get+put" } else { "put" });
+        let increments = self.options.has_probes.then(|| self.increments.report("incr"));
         ClientsReport {
             options: self.options,
             took,
-            operations: vec![writes, self.reads.report("get")],
+            operations: [writes].into_iter().chain(increments).chain([self.reads.report("get")]).collect(),
             stall: (is_closed && requests > 0).then_some(Stall { requests, threshold, waited }),
             stale: None,
             empty_reads: self.empty_reads,
@@ -254,6 +296,8 @@ impl Workload {
     }
 }
 
+/// The number of counters. Increments of one counter sometimes overlap, but hardly ever hold each other up.
+const COUNTERS: u64 = 8;
 /// More keys could not be written in a day.
 const MAX_KEYS: usize = 1_000_000_000;
 /// The values of requests that wait must fit into memory.

@@ -36,6 +36,9 @@ pub struct ClientsOptions {
     pub retry_budget: Option<f64>,
     /// The length of the intervals in the report, if it is to have any.
     pub every: Option<Time>,
+    /// True if some writes are probes, whose loss no later write can hide: one in 8 goes to a key that is written only
+    /// once, as in Jepsen's set workload, and one in 16 is an increment of a counter.
+    pub has_probes: bool,
 }
 
 /// The way in which requests begin (Schroeder et al., "Open Versus Closed: A Cautionary Tale", 2006).
@@ -83,6 +86,7 @@ impl ClientsOptions {
             backoff: Time(0),
             retry_budget: None,
             every: None,
+            has_probes: false,
         }
     }
 
@@ -107,7 +111,8 @@ pub struct ClientsReport {
     pub options: ClientsOptions,
     /// The time until the last request had ended.
     pub took: Time,
-    /// `put` and `get`; for [`Ycsb::F`] `get+put` and `get`. Under [`Load::Rate`] only successes have a latency.
+    /// `put`, with probes `incr`, and `get`; for [`Ycsb::F`] `get+put` and `get`.
+    /// Under [`Load::Rate`] only successes have a latency.
     pub operations: Vec<OperationMetrics>,
     /// The requests of a closed loop that took far longer than the median, if there were any.
     pub stall: Option<Stall>,

@@ -209,3 +209,21 @@ fn fault_log_cuts_spans_to_the_run() {
     let span = |fault: &str, from, to| FaultSpan { fault: fault.to_owned(), from: Time(from), to: Time(to) };
     assert_eq!(log.until(Time(50)), [span("a", 0, 20), span("b", 10, 50), span("a", 30, 50)]);
 }
+
+#[test]
+fn probes_are_never_overwritten() {
+    let mut workload = Workload::new(ClientsOptions { reads: 0.0, has_probes: true, ..open_loop() }, Time(0));
+    let rng = &mut Rng::from_seed(1);
+    let mut new_keys = std::collections::BTreeSet::new();
+    for _ in 0..DRAWS {
+        let request = workload.begin(Time(0), rng);
+        let (key, _) = workload.attempt(&request);
+        if key.starts_with("client:once:") {
+            assert_ne!(workload.attempt(&request).0, key, "a retry must not write the key again");
+            assert!(new_keys.insert(key));
+        }
+        workload.on_answer(request, Ok(&success()), Time(0), rng);
+    }
+    assert_share(new_keys.len() as f64 / DRAWS as f64, 1.0 / 8.0);
+    assert_share(workload.report(Time::SECOND).operations[1].ok as f64 / DRAWS as f64, 1.0 / 16.0);
+}

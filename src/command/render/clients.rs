@@ -21,6 +21,9 @@ pub(super) fn started(out: &mut TextWriter, options: &ClientsOptions, until: Tim
         Load::Rate(rate) => ("clients".to_owned(), format!("{} per second, ", counted(rate as u64, "request"))),
     };
     out.line(&format!("{clients} started: {rate}{mix}{level}, {end}"));
+    if options.has_probes {
+        out.dim("so that check can count losses, 1 write in 8 is to a key written once, and 1 in 16 is an incr");
+    }
 }
 
 pub(super) fn ended(out: &mut TextWriter, report: &ClientsReport) {
