@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `cluster` | the backend: requests, the history, failovers, nodes that join and leave |
 //! | `workload` | clients that work in the background |
+//! | `read_back` | the last read of every key, before a verdict |
 //! | `local` | the nodes on this machine, and their faults |
 //! | `process`, `proxy` | their processes; the proxies that cut and delay their links |
 //! | `etcd`, `valkey`, `kvsim` | the adapters |
@@ -26,6 +27,7 @@ mod kvsim;
 mod local;
 mod process;
 mod proxy;
+mod read_back;
 #[cfg(feature = "tls")]
 mod tls;
 mod valkey;

@@ -9,7 +9,8 @@
 //! | `recorder` | records the history of a session |
 //! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON Lines |
 //! | `verdict` | judges it key by key, with the modules below |
-//! | `anomalies` | finds stale reads, lost writes and outages |
+//! | `anomalies`, `counter` | find stale reads and lost writes, of a register and of a counter |
+//! | `outage` | finds the longest time without a success |
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
 //! | `zones` | decides that quickly, if each write has its own value |
@@ -21,7 +22,9 @@
 //! also on histories that Jepsen recorded.
 
 mod anomalies;
+mod counter;
 mod file;
+mod outage;
 mod proof;
 mod recorder;
 mod register;
@@ -32,10 +35,11 @@ mod verdict;
 mod writer;
 pub mod zones;
 
-pub use anomalies::{Anomalies, Outage};
+pub use anomalies::Anomalies;
 pub use file::read;
-pub use recorder::{HistoryRecorder, RecordedHistory, Ticket};
-pub use verdict::{Verdict, Violation, judge};
+pub use outage::Outage;
+pub use recorder::{HistoryRecorder, Ownership, RecordedHistory, Ticket};
+pub use verdict::{Omissions, Verdict, Violation, judge};
 pub use writer::{HistoryFormat, write};
 
 use crate::types::{Time, Value};
@@ -66,6 +70,41 @@ pub enum Action {
     Write(Option<Value>),
     /// Writes `new` if the key has the value `expected`.
     CompareAndSet { expected: Option<Value>, new: Option<Value> },
+    /// Adds to the key's number, and has returned the `sum` if it is done. A key without a value counts as 0.
+    Increment { by: i64, sum: Option<i64> },
+    /// No request, but a value that the key may have had when the history began. It is judged as a write.
+    Initial(Option<Value>),
+}
+
+impl Action {
+    /// Returns true for a request that changes its key, or tries to.
+    pub fn is_write(&self) -> bool {
+        !matches!(self, Action::Read(_) | Action::Initial(_))
+    }
+
+    /// Returns the value that it has found, if it is done and tells. An increment that found 0 may have found no value.
+    fn found(&self) -> Option<Option<Value>> {
+        match self {
+            Action::Read(value) | Action::CompareAndSet { expected: value, .. } => Some(value.clone()),
+            Action::Increment { by, sum } => Some(number_value(sum.as_ref()?.checked_sub(*by)?)),
+            Action::Write(_) | Action::Initial(_) => None,
+        }
+    }
+
+    /// Returns the value that it writes, if it writes one that is known.
+    fn written(&self) -> Option<Option<Value>> {
+        match self {
+            Action::Read(_) => None,
+            Action::Write(value) | Action::Initial(value) | Action::CompareAndSet { new: value, .. } => {
+                Some(value.clone())
+            }
+            Action::Increment { sum, .. } => sum.map(number_value),
+        }
+    }
+}
+
+fn number_value(number: i64) -> Option<Value> {
+    Some(number.to_string().as_bytes().into())
 }
 
 /// The way in which an [`Operation`] ended.

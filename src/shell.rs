@@ -118,7 +118,7 @@ pub enum SessionStatus {
     Failed = 1,
     /// An argument of the program is wrong.
     WrongArguments = 2,
-    /// `kvsim check` could not decide whether the history is linearizable.
+    /// A check could not decide whether a history is linearizable, and nothing else has failed.
     Undecided = 3,
     /// Ctrl-C stopped it: 128 plus the number of SIGINT.
     Interrupted = 130,

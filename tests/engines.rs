@@ -10,6 +10,7 @@ mod cleanup;
 mod connect;
 mod dump;
 mod failover;
+mod verdicts;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Cluster;
 use crate::api::{Error, KeyAction, OpReport, RequestOptions};
-use crate::history::{HistoryRecorder, Ticket};
+use crate::history::{HistoryRecorder, Ownership, Ticket};
 use crate::protocol::envelope::OperationId;
 use crate::types::Key;
 
@@ -17,8 +17,9 @@ pub(super) struct SimHistory {
 }
 
 impl SimHistory {
-    pub(super) fn enabled() -> SimHistory {
-        SimHistory { recorder: HistoryRecorder::new(MAX_BYTES), tickets: BTreeMap::new() }
+    pub(super) fn enabled(has_old_values: bool) -> SimHistory {
+        let ownership = Ownership { has_old_values, ..Ownership::default() };
+        SimHistory { recorder: HistoryRecorder::new(MAX_BYTES, ownership), tickets: BTreeMap::new() }
     }
 }
 

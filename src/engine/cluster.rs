@@ -11,19 +11,19 @@ use super::adapter::{
 };
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
+use super::read_back::ReadBack;
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl};
-use crate::api::workload::Workload;
+use crate::api::workload::{KEY_PREFIX, Workload};
 use crate::api::{
     AdminCommand, AdminResult, Administration, Backend, ClientsOptions, ClientsReport, ClusterSettings, Error,
-    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, ReadReport, RequestOptions,
-    Scanned,
+    ErrorCode, FaultInjection, KeyAction, KeyRequest, Load, OpReport, OpenTransactions, ReadReport, Scanned,
 };
-use crate::history::{HistoryRecorder, RecordedHistory};
+use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
-use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, Value, check_label};
+use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, check_label};
 
 /// The settings of a cluster. Where one is `None`, the engine's own default counts.
 #[derive(Clone, Debug, Default)]
@@ -139,6 +139,7 @@ impl EngineCluster {
         *locked(&cluster.access.endpoints) = view.members;
         cluster.version = view.version;
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
+        cluster.history = new_history(&cluster.prefix);
         cluster.url = Some(url.clone());
         Ok(cluster)
     }
@@ -160,7 +161,7 @@ impl EngineCluster {
             client: engine.client(Arc::clone(&access), 0),
             access,
             levels,
-            history: SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES)),
+            history: new_history(KEY_PREFIX),
             retry: Retry::default(),
             transactions: OpenTransactions::default(),
             clients: None,
@@ -582,16 +583,15 @@ impl EngineCluster {
         sites.is_some_and(|sites| self.prepare_change(&sites).is_ok())
     }
 
-    /// Returns the keys of the history.
-    pub fn recorded_keys(&self) -> Vec<Value> {
-        self.history.recorder().keys()
-    }
-
-    /// Reads a key as reliably as the engine can.
-    pub fn read_back(&mut self, key: &[u8]) -> Result<OpReport, Error> {
+    /// Reads every key of the history once more, as reliably as the engine can. Returns the number that it could not read.
+    ///
+    /// Meanwhile `progress` gets the number of keys so far, and of all.
+    pub fn read_back(&mut self, progress: &mut dyn FnMut(u64, u64)) -> usize {
         // On kvsim's nodes, a write at level one may be on a single replica.
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
-        self.call(KeyRequest::new(key, KeyAction::Get, &RequestOptions { level: Some(level), ..Default::default() })?)
+        let first_up = self.first_up();
+        let new_client = || self.engine.client(Arc::clone(&self.access), first_up);
+        ReadBack::new(&self.history, level, &self.retry).run(&mut *self.client, new_client, progress)
     }
 
     pub fn history(&self) -> RecordedHistory {
@@ -704,6 +704,12 @@ impl Administration for EngineCluster {
     fn set_default_levels(&mut self, levels: Levels) {
         self.levels = levels;
     }
+}
+
+/// Returns an empty history. Other programs may use the cluster too, but not the keys that begin with `own_prefix`.
+fn new_history(own_prefix: &str) -> Arc<SharedHistory> {
+    let ownership = Ownership { own_prefix: own_prefix.to_owned(), has_old_values: false };
+    SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES, ownership))
 }
 
 fn check_size(nodes: usize) -> Result<(), Error> {

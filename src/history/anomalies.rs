@@ -1,4 +1,4 @@
-//! Finds the effects that users notice: stale reads, lost writes, values that vanish, and outages.
+//! Finds the effects that users notice: stale reads, lost writes, and values that vanish.
 //!
 //! Only certain cases count. A value is *replaced* once a write has been acknowledged that began after the value was
 //! stored. If several writes could have stored the value that a read returned, the latest of them is assumed. So a key
@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::register::{Access, DoneWrites, NIL, ValueId, WritesByValue, running_max};
-use super::{Action, Moment, Operation, Outcome};
+use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
+use super::{Action, Operation, counter};
 use crate::types::Time;
 
 /// The anomalies of a history.
@@ -23,55 +23,110 @@ pub struct Anomalies {
     pub vanished_values: u64,
     /// Keys on which neither loss can be seen: they have no read, or their last read has no answer.
     pub unread_keys: u64,
+    /// Acknowledged writes that may be lost unseen: the last read of their key neither returned nor missed them.
+    pub unchecked_writes: u64,
+    /// The acknowledged writes that are the only write of their key, and were checked. No later write can hide a loss.
+    pub sole_writes: u64,
+    /// Those of them that are lost.
+    pub lost_sole_writes: u64,
+}
+
+/// Operations that are known to make a key not linearizable.
+pub(super) enum Evidence {
+    /// A stale read with the write that it missed, or a read of a value that nobody had written. It may be empty.
+    WrongRead(Vec<Access>),
+    /// Two accesses of a counter that are a whole proof.
+    Counter([Access; 2]),
 }
 
 impl Anomalies {
     /// Adds the anomalies of one key, in O(n log n). `accesses` are those of its `operations`.
     ///
-    /// Returns the first wrong read: a stale one with the write that it missed, or one of a value that nobody had
-    /// written. Returns nothing if there is none.
-    pub(super) fn add_key(&mut self, operations: &[&Operation], accesses: &[Access]) -> Vec<Access> {
-        let done_writes = DoneWrites::new(accesses);
-        let writes = WritesByValue::new(accesses);
-        let reads = reads_with_origins(accesses, &writes);
-
-        let mut wrong = Vec::new();
-        for Read { access, stored_by, .. } in &reads {
-            let Some(stored_by) = *stored_by else {
-                wrong.push(vec![*access]);
-                continue;
-            };
-            if let Some(newer) = done_writes.first_after(stored_by).filter(|write| write.end < access.start) {
-                let staleness = operations[access.index].start.since(operations[newer.index].end);
-                self.stale_reads += 1;
-                self.max_staleness = self.max_staleness.max(staleness);
-                wrong.push(vec![*access, *newer]);
-            }
-        }
-
+    /// Returns `None` if it has none.
+    pub(super) fn add_key(&mut self, operations: &[&Operation], accesses: &[Access]) -> Option<Evidence> {
         // If the last read has no answer, the one before it may only have been stale.
-        let tries = operations.iter().filter(|operation| matches!(operation.action, Action::Read(_)));
-        if tries.max_by_key(|read| read.start).is_some_and(|last| last.outcome == Outcome::Done) {
-            self.add_losses(&reads, &done_writes, &writes);
-        } else {
-            self.unread_keys += 1;
+        let tries = operations.iter().enumerate().filter(|(_, it)| matches!(it.action, Action::Read(_)));
+        let last_try = tries.max_by_key(|(_, read)| read.start).map(|(index, _)| index);
+        let last_read = accesses.iter().find(|access| Some(access.index) == last_try);
+        self.unread_keys += u64::from(last_read.is_none());
+
+        let mut found = match counter::findings(accesses, last_read) {
+            Some(found) => found,
+            // Such an increment may have written any number, so the origin of a value is never certain.
+            None if accesses.iter().any(Access::has_unknown_sum) => KeyFindings::default(),
+            None => register_findings(accesses, last_read),
+        };
+        for (read, newer) in &found.stale {
+            self.stale_reads += 1;
+            self.max_staleness = self.max_staleness.max(operations[*read].start.since(operations[*newer].end));
         }
-        wrong.into_iter().min_by_key(|accesses| accesses[0].start).unwrap_or_default()
+
+        let is_write = |index: &usize| operations[*index].action.is_write();
+        found.lost.retain(is_write);
+        let lost = found.lost.len() as u64;
+        let checked = lost + found.kept.into_iter().filter(is_write).count() as u64;
+        let writes = || accesses.iter().filter(|access| is_write(&access.index));
+        self.lost_writes += lost;
+        self.vanished_values += found.vanished;
+        self.unchecked_writes += writes().filter(|write| write.is_done()).count() as u64 - checked;
+        if writes().count() == 1 {
+            self.sole_writes += checked;
+            self.lost_sole_writes += lost;
+        }
+        found.evidence
+    }
+}
+
+/// The anomalies of one key. Each index is that of an operation.
+#[derive(Default)]
+pub(super) struct KeyFindings {
+    /// Each stale read, with the first write that it has missed.
+    pub stale: Vec<(usize, usize)>,
+    /// The acknowledged writes that are lost.
+    pub lost: Vec<usize>,
+    /// The acknowledged writes that the last read shows.
+    pub kept: Vec<usize>,
+    pub vanished: u64,
+    pub evidence: Option<Evidence>,
+}
+
+fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFindings {
+    let done_writes = DoneWrites::new(accesses);
+    let writes = WritesByValue::new(accesses);
+    let reads = reads_with_origins(accesses, &writes);
+
+    let mut found = KeyFindings::default();
+    let mut wrong = Vec::new();
+    for Read { access, stored_by, .. } in &reads {
+        let Some(stored_by) = *stored_by else {
+            wrong.push(vec![*access]);
+            continue;
+        };
+        if let Some(newer) = done_writes.first_after(stored_by).filter(|write| write.end < access.start) {
+            found.stale.push((access.index, newer.index));
+            wrong.push(vec![*access, *newer]);
+        }
     }
 
-    /// Counts the writes and the values that the last of a key's `reads` has missed.
-    fn add_losses(&mut self, reads: &[Read], done_writes: &DoneWrites, writes: &WritesByValue) {
-        let Some(last) = reads.iter().max_by_key(|read| read.access.start) else { return };
-        let Some(stored_by) = last.stored_by else { return };
-        let is_newer = |write: &Access| write.start > stored_by;
-        self.lost_writes += done_writes.before(last.access.start).iter().filter(|write| is_newer(write)).count() as u64;
+    if let Some(last) = reads.iter().find(|read| Some(&read.access) == last_read)
+        && let Some(stored_by) = last.stored_by
+    {
+        let is_newer = |write: &&Access| write.start > stored_by;
+        found.lost.extend(done_writes.before(last.access.start).iter().filter(is_newer).map(|write| write.index));
+        let origin = writes.of(last.value).iter().rfind(|write| write.start <= last.access.end);
+        found.kept.extend(origin.filter(|write| write.is_done()).map(|write| write.index));
 
         let earlier_reads = reads.iter().filter(|read| read.access.end < last.access.start);
         let seen: BTreeSet<ValueId> = earlier_reads.map(|read| read.value).collect();
-        let has_vanished =
-            |value: &&ValueId| ![NIL, last.value].contains(value) && writes.of(**value).first().is_some_and(is_newer);
-        self.vanished_values += seen.iter().filter(has_vanished).count() as u64;
+        let has_vanished = |value: &&ValueId| {
+            ![ValueId::Nil, last.value].contains(value) && writes.of(**value).first().filter(is_newer).is_some()
+        };
+        found.vanished = seen.iter().filter(has_vanished).count() as u64;
     }
+
+    let first_wrong = wrong.into_iter().min_by_key(|accesses| accesses[0].start);
+    found.evidence = first_wrong.or((found.vanished > 0).then(Vec::new)).map(Evidence::WrongRead);
+    found
 }
 
 /// A read, and the origin of its value.
@@ -96,7 +151,7 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
         let mut latest_ends = running_max(writes.iter().map(|write| write.end));
         // The only write of a value has taken effect once a read has seen it, even if the write is indeterminate.
         if let [end] = &mut latest_ends[..]
-            && value != NIL
+            && value != ValueId::Nil
         {
             let seen = reads.iter().map(|read| read.end).filter(|seen| *seen >= writes[0].start);
             *end = seen.fold(*end, u64::min);
@@ -104,54 +159,11 @@ fn reads_with_origins(accesses: &[Access], writes: &WritesByValue) -> Vec<Read> 
 
         for access in reads {
             let begun = writes.partition_point(|write| write.start <= access.end);
-            let initial = (value == NIL).then_some(0);
+            let initial = (value == ValueId::Nil).then_some(0);
             all.push(Read { access, value, stored_by: latest_ends[..begun].last().copied().or(initial) });
         }
     }
     all
-}
-
-/// A time in which clients tried, and no request succeeded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Outage {
-    /// The time of its start, on the clock of the history.
-    pub from: Time,
-    pub length: Time,
-}
-
-/// Returns the longest outage of `operations`, or `None` if there are none or they have no times.
-///
-/// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
-/// last failure, the time after that: nobody has seen the store then.
-pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>) -> Option<Outage> {
-    let mut by_end: Vec<&Operation> = operations.collect();
-    by_end.sort_by_key(|operation| operation.end);
-
-    // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
-    let mut longest: Option<Outage> = None;
-    let mut first_request: Option<Moment> = None;
-    let mut periods = by_end.split_inclusive(|operation| operation.outcome == Outcome::Done).rev().peekable();
-    while let Some(period) = periods.next() {
-        let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
-        let (last, failures) = period.split_last()?;
-        let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
-        first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
-
-        let spans = match failures.last() {
-            Some(failure) if last.outcome == Outcome::Done && failure.end < waiting_since => {
-                &[(waiting_since, last.end), (first_request?, failure.end)][..]
-            }
-            _ => &[(first_request?, last.end)],
-        };
-        for (from, until) in spans {
-            let from = last_success.map_or(*from, |success| success.max(*from));
-            let outage = Outage { from: from.time?, length: until.since(from)? };
-            if longest.is_none_or(|longest| outage.length >= longest.length) {
-                longest = Some(outage);
-            }
-        }
-    }
-    longest
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ mod json;
 use std::collections::BTreeMap;
 
 use super::{Action, Moment, Operation, Outcome};
-use crate::types::{Time, Value, escape};
+use crate::types::{Time, Value, escape, parse_integer};
 
 /// The reason why a text is not a history.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -137,6 +137,8 @@ enum Function {
     Write,
     Delete,
     CompareAndSet,
+    Increment,
+    Initial,
 }
 
 /// An invocation, and its completion if it has one.
@@ -145,7 +147,7 @@ struct Request {
     function: Function,
     key: Datum,
     argument: Datum,
-    /// The value of the completion, if it is a read.
+    /// The value of the completion, if it is a read or an increment.
     result: Datum,
     outcome: Outcome,
     start: Place,
@@ -202,7 +204,7 @@ impl Requests {
             return Err(format!("process {client} begins an operation before that of line {line} has ended"));
         }
         // Otherwise a misspelt field would turn every write into a delete, and any history would pass.
-        if function == Function::Write && event.value == Datum::Missing {
+        if [Function::Write, Function::Initial].contains(&function) && event.value == Datum::Missing {
             return Err(missing("value"));
         }
         if self.all.first().is_some_and(|first| first.key.is_some() != event.key.is_some()) {
@@ -303,8 +305,8 @@ impl Request {
 
         if outcome == Outcome::Done {
             match function {
-                Function::Read if event.value == Datum::Missing => return Err(missing("value")),
-                Function::Read => self.result = event.value,
+                Function::Read | Function::Increment if event.value == Datum::Missing => return Err(missing("value")),
+                Function::Read | Function::Increment => self.result = event.value,
                 Function::Write | Function::CompareAndSet if event.value.is_some() && event.value != self.argument => {
                     return Err(differs("value"));
                 }
@@ -330,13 +332,23 @@ impl Request {
             _ => (&self.key, &self.argument),
         };
 
+        let result = match self.result.pair() {
+            _ if self.result == Datum::Missing || !has_key_pair => &self.result,
+            Some((read_key, value)) if read_key.value() == key.value() => value,
+            _ => return Err(malformed(self.end, self.result.unexpected("value", "a pair of its key and a value"))),
+        };
+        let integer = |datum: &Datum, place| {
+            let number = parse_integer(datum.text().as_bytes());
+            number.ok_or_else(|| malformed(place, datum.unexpected("value", "an integer of 64 bits")))
+        };
+
         let action = match self.function {
-            Function::Read if self.outcome != Outcome::Done => Action::Read(None),
-            Function::Read if has_key_pair => match self.result.pair() {
-                Some((read_key, value)) if read_key.value() == key.value() => Action::Read(value.value()),
-                _ => return Err(malformed(self.end, self.result.unexpected("value", "a pair of its key and a value"))),
-            },
-            Function::Read => Action::Read(self.result.value()),
+            Function::Read => Action::Read(result.value()),
+            Function::Increment => {
+                let sum = (self.outcome == Outcome::Done).then(|| integer(result, self.end));
+                Action::Increment { by: integer(argument, self.start)?, sum: sum.transpose()? }
+            }
+            Function::Initial => Action::Initial(argument.value()),
             Function::Write => Action::Write(argument.value()),
             Function::Delete => Action::Write(None),
             Function::CompareAndSet => match argument.pair() {
@@ -365,6 +377,8 @@ const FUNCTIONS: &[(&str, Function)] = &[
     ("write", Function::Write),
     ("delete", Function::Delete),
     ("cas", Function::CompareAndSet),
+    ("incr", Function::Increment),
+    ("initial", Function::Initial),
 ];
 /// The latest time: the largest integer of EDN. It leaves room for a tick that means "never".
 const MAX_NANOSECONDS: u64 = i64::MAX as u64;

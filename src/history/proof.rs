@@ -4,6 +4,9 @@
 //! *chosen* accesses together with their *sources*: every write whose value a chosen access could have read. The other
 //! writes cannot help, and the other reads only add demands. If the whole key were linearizable, the proof would be too.
 //!
+//! An indeterminate increment may have read and written any number. So while one has begun, every write that has begun
+//! is a source.
+//!
 //! A stale read and the write that it missed are usually a proof. Otherwise all accesses are chosen at first. Then ever
 //! smaller runs of them are left out, as long as the rest still fails (Zeller and Hildebrandt, "Simplifying and Isolating
 //! Failure-Inducing Input", 2002).
@@ -17,17 +20,32 @@ use super::search::{Budget, Decision, decide};
 ///
 /// `suspects` are tried first. The work is bounded, so the proof for a hard history may be longer than it need be.
 pub fn find(accesses: &[Access], suspects: Vec<Access>) -> BTreeSet<usize> {
-    let writes = WritesByValue::new(accesses);
+    let key = KeyAccesses::new(accesses);
     let mut budget = Budget::for_accesses(accesses.len());
-    let is_enough = fails(&with_sources(&suspects, &writes), &mut budget);
+    let is_enough = fails(&with_sources(&suspects, &key), &mut budget);
     let chosen = if is_enough { suspects } else { accesses.to_vec() };
-    shrink(chosen, &writes, &mut budget).iter().map(|access| access.index).collect()
+    shrink(chosen, &key, &mut budget).iter().map(|access| access.index).collect()
+}
+
+/// The accesses of a key, arranged to find sources.
+struct KeyAccesses<'a> {
+    all: &'a [Access],
+    writes: WritesByValue,
+    /// The start of the first indeterminate increment.
+    first_unknown_sum: Option<u64>,
+}
+
+impl KeyAccesses<'_> {
+    fn new(all: &[Access]) -> KeyAccesses<'_> {
+        let first_unknown_sum = all.iter().filter(|access| access.has_unknown_sum()).map(|access| access.start).min();
+        KeyAccesses { all, writes: WritesByValue::new(all), first_unknown_sum }
+    }
 }
 
 /// Leaves `chosen` accesses out while the rest fails. Returns the rest with its sources.
-fn shrink(mut chosen: Vec<Access>, writes: &WritesByValue, budget: &mut Budget) -> Vec<Access> {
+fn shrink(mut chosen: Vec<Access>, key: &KeyAccesses, budget: &mut Budget) -> Vec<Access> {
     chosen.sort_by_key(|access| access.start);
-    let mut proof = with_sources(&chosen, writes);
+    let mut proof = with_sources(&chosen, key);
     let mut run = chosen.len();
     while run > 1 {
         run = run.min(chosen.len()).div_ceil(2);
@@ -37,7 +55,7 @@ fn shrink(mut chosen: Vec<Access>, writes: &WritesByValue, budget: &mut Budget) 
                 return proof;
             }
             let rest = [&chosen[..first], &chosen[chosen.len().min(first + run)..]].concat();
-            let attempt = with_sources(&rest, writes);
+            let attempt = with_sources(&rest, key);
             // Without a write that replaces them, many older writes may become sources.
             if fails(&attempt, budget) && attempt.len() <= proof.len() {
                 chosen = rest;
@@ -58,27 +76,37 @@ fn fails(accesses: &[Access], budget: &mut Budget) -> bool {
     decision == Decision::NotLinearizable
 }
 
-/// Returns the `chosen` accesses and their sources. A compare-and-set that is only a source counts as a plain write.
-fn with_sources(chosen: &[Access], writes: &WritesByValue) -> Vec<Access> {
+/// Returns the `chosen` accesses and their sources. A source counts as a plain write, whatever it has read.
+fn with_sources(chosen: &[Access], key: &KeyAccesses) -> Vec<Access> {
+    let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
+    let mut all = chosen.to_vec();
+    let source = |write: &Access| Access { reads: None, adds: write.adds.filter(|_| !write.is_done()), ..*write };
+
+    let last_end = chosen.iter().filter(|access| access.is_done()).map(|access| access.end).max().unwrap_or(0);
+    if key.first_unknown_sum.is_some_and(|start| start <= last_end) {
+        let is_source =
+            |access: &&Access| (access.writes.is_some() || access.adds.is_some()) && access.start <= last_end;
+        all.extend(key.all.iter().filter(is_source).filter(|write| !is_chosen.contains(&write.index)).map(source));
+        return all;
+    }
+
     let chosen_writes = DoneWrites::new(chosen);
     // A read can see a write that starts before the read ends, and that no chosen write has replaced when it starts.
     let mut windows: BTreeMap<ValueId, Vec<(u64, u64)>> = BTreeMap::new();
     for access in chosen {
-        if let Some(value) = access.reads {
+        for value in access.found() {
             windows.entry(value).or_default().push((chosen_writes.latest_start_before(access.start), access.end));
         }
     }
 
-    let is_chosen: BTreeSet<usize> = chosen.iter().map(|access| access.index).collect();
-    let mut all = chosen.to_vec();
     for (value, mut windows) in windows {
         windows.sort_unstable();
         let latest_ends = running_max(windows.iter().map(|(_, end)| *end));
-        for write in writes.of(value) {
+        for write in key.writes.of(value) {
             let opened = windows.partition_point(|(from, _)| *from <= write.end);
             let is_source = latest_ends[..opened].last().is_some_and(|end| write.start <= *end);
             if is_source && !is_chosen.contains(&write.index) {
-                all.push(Access { reads: None, ..*write });
+                all.push(source(write));
             }
         }
     }

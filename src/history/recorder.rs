@@ -3,12 +3,15 @@
 //! A request gets the lowest number of a client that is not waiting. As in Jepsen, a client whose request was
 //! indeterminate is never used again, because that request may still be under way.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+mod origins;
 
-use super::{Action, Moment, Operation, Outcome};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+pub use self::origins::Ownership;
+use super::{Action, Moment, Omissions, Operation, Outcome, Verdict, judge};
 use crate::api::{Error, ErrorCode, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
-use crate::types::{Condition, Key, KeyChange, Time, Value};
+use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_integer};
 
 /// A history that grows. The default has no room, and records nothing.
 #[derive(Debug, Default)]
@@ -22,9 +25,13 @@ pub struct HistoryRecorder {
     clients: u64,
     /// The keys of the operations, which share them. That makes a pass over a long history much faster.
     keys: KeyMap<Value>,
-    /// The keys with a write that a history cannot express: a TTL, an increment, a transaction, or a condition on no
-    /// value.
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on any value.
     inexpressible: BTreeSet<Value>,
+    /// For each operation, the version of the value that it has read or written, or zero.
+    versions: Vec<Version>,
+    /// The version that each write with such a condition expects, by its index.
+    expected_versions: BTreeMap<usize, Version>,
+    ownership: Ownership,
     /// The bytes of memory that the operations take, and that they may take.
     bytes: usize,
     max_bytes: usize,
@@ -39,22 +46,40 @@ pub struct Ticket(u64);
 pub struct RecordedHistory {
     /// The operations, with the lines that they have in a [saved file](super::write).
     pub operations: Vec<Operation>,
-    /// The keys that are left out, because the session has not made all their changes.
-    pub foreign_keys: Vec<Value>,
-    /// True if later requests were not recorded for lack of memory.
-    pub is_full: bool,
+    pub omissions: Omissions,
+}
+
+impl RecordedHistory {
+    /// Judges it. With omissions it can fail, but not pass.
+    pub fn judge(&self) -> Verdict {
+        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, &mut |_| ()) }
+    }
 }
 
 impl HistoryRecorder {
     /// Returns a recorder that stops when its operations take about `max_bytes`.
-    pub fn new(max_bytes: usize) -> HistoryRecorder {
-        HistoryRecorder { max_bytes, ..HistoryRecorder::default() }
+    pub fn new(max_bytes: usize, ownership: Ownership) -> HistoryRecorder {
+        HistoryRecorder { max_bytes, ownership, ..HistoryRecorder::default() }
     }
 
-    /// Forgets all operations, after all keys were deleted.
+    /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
     pub fn restart(&mut self) {
         // The ticks go on, so that an old ticket cannot stand for a new request.
-        *self = HistoryRecorder { last: self.last, ..HistoryRecorder::new(self.max_bytes) };
+        // Clients may have written a key again since it was deleted.
+        let ownership = Ownership { has_old_values: true, ..self.ownership.clone() };
+        let new = HistoryRecorder { last: self.last, clients: self.clients, ..Self::new(self.max_bytes, ownership) };
+        let old = std::mem::replace(self, new);
+        for (index, mut operation) in old.operations.into_iter().enumerate() {
+            if operation.outcome != Outcome::Indeterminate || !operation.action.is_write() {
+                continue;
+            }
+            // The value of that version is forgotten.
+            if old.expected_versions.contains_key(&index) {
+                operation.action = Action::Write(operation.action.written().flatten());
+            }
+            self.inexpressible.extend(operation.key.clone().filter(|key| old.inexpressible.contains(key)));
+            self.push(operation);
+        }
     }
 
     /// Records a request, unless the history is full. Call it before the request is sent.
@@ -77,20 +102,21 @@ impl HistoryRecorder {
         if ttl.is_some() {
             self.inexpressible.insert(key.clone());
         }
-        self.bytes += size_of::<Operation>();
         let action = match action {
             KeyAction::Get => Action::Read(None),
             KeyAction::Delete => Action::Write(None),
-            KeyAction::Put(value) => {
-                self.bytes += value.len();
-                Action::Write(Some(value.clone()))
-            }
+            KeyAction::Put(value) => Action::Write(Some(value.clone())),
             KeyAction::Change(KeyChange::Write { value, condition: Condition::Absent }) => {
-                self.compare_and_set(None, value)
+                Action::CompareAndSet { expected: None, new: value.clone() }
             }
             KeyAction::Change(KeyChange::Write { value, condition: Condition::Value(expected) }) => {
-                self.compare_and_set(Some(expected), value)
+                Action::CompareAndSet { expected: Some(expected.clone()), new: value.clone() }
             }
+            KeyAction::Change(KeyChange::Write { value, condition: Condition::Version(expected) }) => {
+                self.expected_versions.insert(self.operations.len(), *expected);
+                Action::CompareAndSet { expected: None, new: value.clone() }
+            }
+            KeyAction::Change(KeyChange::Increment(by)) => Action::Increment { by: *by, sum: None },
             KeyAction::Change(_) | KeyAction::Transaction(_) => {
                 self.inexpressible.insert(key.clone());
                 Action::Write(None)
@@ -102,13 +128,20 @@ impl HistoryRecorder {
         let start = self.next_moment(now);
         self.open.insert(start.tick, self.operations.len());
         let outcome = Outcome::Indeterminate;
-        self.operations.push(Operation { client, key: Some(key), action, outcome, start, end: start, line: 0 });
+        self.push(Operation { client, key: Some(key), action, outcome, start, end: start, line: 0 });
         Some(Ticket(start.tick))
     }
 
-    fn compare_and_set(&mut self, expected: Option<&Value>, new: &Option<Value>) -> Action {
-        self.bytes += expected.into_iter().chain(new).map(|value| value.len()).sum::<usize>();
-        Action::CompareAndSet { expected: expected.cloned(), new: new.clone() }
+    fn push(&mut self, operation: Operation) {
+        let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.len());
+        self.bytes += size_of::<Operation>();
+        self.bytes += match &operation.action {
+            Action::Write(value) => length(value),
+            Action::CompareAndSet { expected, new } => length(expected) + length(new),
+            _ => 0,
+        };
+        self.operations.push(operation);
+        self.versions.push(Version::ZERO);
     }
 
     /// Records the answer to a request. Call it after the answer has come.
@@ -122,18 +155,31 @@ impl HistoryRecorder {
         let operation = &mut self.operations[index];
         operation.end = end;
         match answer {
-            Ok(report) => {
+            Ok(OpReport::Read(read)) => {
+                self.bytes += read.value.as_ref().map_or(0, |value| value.len());
                 operation.outcome = Outcome::Done;
-                if let OpReport::Read(read) = report {
-                    self.bytes += read.value.as_ref().map_or(0, |value| value.len());
-                    operation.action = Action::Read(read.value.clone());
-                }
+                operation.action = Action::Read(read.value.clone());
+                self.versions[index] = read.version.unwrap_or(Version::ZERO);
             }
+            Ok(OpReport::Written(written)) => {
+                if let Action::Increment { sum, .. } = &mut operation.action {
+                    *sum = written.value.as_deref().and_then(parse_integer);
+                    // Without its sum, a history can only say that it may have taken effect.
+                    if sum.is_none() {
+                        return;
+                    }
+                }
+                operation.outcome = Outcome::Done;
+                self.versions[index] = written.version;
+            }
+            Ok(OpReport::Committed(_)) => operation.outcome = Outcome::Done,
             // It has read the key, and no more.
             Err(Error::ConditionFailed { found, .. }) => {
                 self.bytes += found.as_ref().map_or(0, |(value, _)| value.len());
                 operation.outcome = Outcome::Done;
                 operation.action = Action::Read(found.clone().map(|(value, _)| value));
+                self.versions[index] = found.as_ref().map_or(Version::ZERO, |(_, version)| *version);
+                self.expected_versions.remove(&index);
             }
             // A read that timed out has no effect, but the report of `clients` calls it indeterminate too.
             Err(error) if error.is_indeterminate() || error.code() == ErrorCode::Timeout => return,
@@ -148,31 +194,41 @@ impl HistoryRecorder {
     }
 
     /// Returns the history so far. A request without an answer is indeterminate.
-    ///
-    /// A key is left out if it has a write that a history cannot express, or if a read found a value that the session never wrote. That value may be
-    /// older than the session, or come from another program, so the store cannot be blamed for it.
     pub fn history(&self) -> RecordedHistory {
-        let writes = self.operations.iter().filter_map(|operation| match &operation.action {
-            Action::Write(Some(value)) | Action::CompareAndSet { new: Some(value), .. } => {
-                Some((&operation.key, value))
-            }
-            _ => None,
-        });
-        let written: HashSet<(&Option<Value>, &Value)> = writes.collect();
-        let mut foreign = self.inexpressible.clone();
-        for operation in &self.operations {
-            if let (Action::Read(Some(value)), _) | (Action::CompareAndSet { expected: Some(value), .. }, Outcome::Done) =
-                (&operation.action, operation.outcome)
-                && !written.contains(&(&operation.key, value))
-            {
-                foreign.extend(operation.key.clone());
+        let mut operations = self.operations.clone();
+        let mut inexpressible = self.inexpressible.clone();
+        inexpressible.extend(self.replace_versions(&mut operations));
+        operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !inexpressible.contains(key)));
+
+        let shared_keys = self.ownership.explain_values(&mut operations);
+        self.number_lines(&mut operations);
+        let inexpressible_keys = inexpressible.into_iter().collect();
+        RecordedHistory {
+            operations,
+            omissions: Omissions { inexpressible_keys, shared_keys, is_full: self.is_full() },
+        }
+    }
+
+    /// Lets each condition on a version expect the value of that version. Returns the keys on which no answer has named it.
+    fn replace_versions(&self, operations: &mut [Operation]) -> Vec<Value> {
+        if self.expected_versions.is_empty() {
+            return Vec::new();
+        }
+        let answers = self.operations.iter().zip(&self.versions).filter(|(_, version)| **version != Version::ZERO);
+        let values: HashMap<(&Option<Value>, Version), Option<Value>> = answers
+            .filter_map(|(it, version)| Some(((&it.key, *version), it.action.written().or_else(|| it.action.found())?)))
+            .collect();
+
+        let mut unknown = Vec::new();
+        for (index, version) in &self.expected_versions {
+            let operation = &mut operations[*index];
+            match (values.get(&(&self.operations[*index].key, *version)), &mut operation.action) {
+                (Some(value), Action::CompareAndSet { expected, .. }) => expected.clone_from(value),
+                _ if operation.outcome == Outcome::Failed => {}
+                _ => unknown.extend(operation.key.clone()),
             }
         }
-
-        let is_own = |operation: &&Operation| operation.key.as_ref().is_none_or(|key| !foreign.contains(key));
-        let mut operations: Vec<Operation> = self.operations.iter().filter(is_own).cloned().collect();
-        self.number_lines(&mut operations);
-        RecordedHistory { operations, foreign_keys: foreign.into_iter().collect(), is_full: self.is_full() }
+        unknown
     }
 
     /// Lets the operations without an answer end last, and gives each the line of its request.
@@ -193,9 +249,12 @@ impl HistoryRecorder {
     }
 
     fn next_moment(&mut self, now: Time) -> Moment {
-        *self.last.insert(Moment { tick: self.last.map_or(1, |last| last.tick + 1), time: Some(now) })
+        *self.last.insert(Moment { tick: self.last.map_or(FIRST_TICK, |last| last.tick + 1), time: Some(now) })
     }
 }
+
+/// The ticks before this one are for initial values.
+const FIRST_TICK: u64 = 1 << 40;
 
 #[cfg(test)]
 mod tests;

@@ -3,21 +3,39 @@
 use std::collections::HashMap;
 
 use super::{Action, Operation, Outcome};
-use crate::types::Value;
+use crate::types::{Value, parse_integer};
 
-/// The number that stands for a value of one key.
-pub type ValueId = u32;
+/// Stands for a value of one key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ValueId {
+    /// No value, which a key has at first.
+    Nil,
+    /// An integer, if the key has increments.
+    Number(i64),
+    /// Any other value. Equal values have the same index.
+    Other(u32),
+}
 
-/// The number that stands for "no value", which a key has at first.
-pub const NIL: ValueId = 0;
+impl ValueId {
+    /// Returns the number that an increment adds to.
+    pub fn number(self) -> Option<i64> {
+        match self {
+            ValueId::Nil => Some(0),
+            ValueId::Number(number) => Some(number),
+            ValueId::Other(_) => None,
+        }
+    }
+}
 
-/// An operation that has taken effect, or may have. A compare-and-set both reads and writes.
+/// An operation that has taken effect, or may have. A compare-and-set both reads and writes, and so does an increment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Access {
     /// The value that the key must have at that moment.
     pub reads: Option<ValueId>,
     /// The value that it has afterwards.
     pub writes: Option<ValueId>,
+    /// The amount of an increment. If that is indeterminate, neither of the two values is known.
+    pub adds: Option<i64>,
     /// The tick of the request.
     pub start: u64,
     /// The tick by which it has taken effect; [`NEVER`] if it is indeterminate.
@@ -33,15 +51,41 @@ impl Access {
     pub fn is_done(&self) -> bool {
         self.end != NEVER
     }
+
+    /// Returns true for an indeterminate increment. It may have read and written any number.
+    pub fn has_unknown_sum(&self) -> bool {
+        self.adds.is_some() && !self.is_done()
+    }
+
+    /// Returns the values that it may have found, if it tells. An increment does not tell 0 from no value.
+    pub fn found(&self) -> impl Iterator<Item = ValueId> + use<> {
+        let is_from_zero = self.adds.is_some() && self.reads == Some(ValueId::Number(0));
+        self.reads.into_iter().chain(is_from_zero.then_some(ValueId::Nil))
+    }
+
+    /// Returns the value of the key after it, or `None` if it cannot take effect while the key has `value`.
+    pub fn apply(&self, value: ValueId) -> Option<ValueId> {
+        if self.reads.is_some() && self.found().all(|found| found != value) {
+            return None;
+        }
+        match self.adds {
+            Some(by) => value.number()?.checked_add(by).map(ValueId::Number),
+            None => Some(self.writes.unwrap_or(value)),
+        }
+    }
 }
 
 /// Returns the accesses of a key's operations. Failed operations and unanswered reads say nothing, and are left out.
 pub fn accesses(operations: &[&Operation]) -> Vec<Access> {
-    let mut ids: HashMap<&Value, ValueId> = HashMap::new();
+    let has_increments = operations.iter().any(|operation| matches!(operation.action, Action::Increment { .. }));
+    let mut ids: HashMap<&Value, u32> = HashMap::new();
     let mut id_of = |value| {
-        let Some(value) = value else { return NIL };
-        let next = ids.len() as ValueId + 1;
-        *ids.entry(value).or_insert(next)
+        let Some(value): Option<&Value> = value else { return Some(ValueId::Nil) };
+        if has_increments && let Some(number) = parse_integer(value) {
+            return Some(ValueId::Number(number));
+        }
+        let next = ids.len() as u32;
+        Some(ValueId::Other(*ids.entry(value).or_insert(next)))
     };
 
     let mut accesses = Vec::with_capacity(operations.len());
@@ -51,12 +95,18 @@ pub fn accesses(operations: &[&Operation]) -> Vec<Access> {
             (Outcome::Failed, _) | (Outcome::Indeterminate, Action::Read(_)) => continue,
             (Outcome::Indeterminate, _) => NEVER,
         };
-        let (reads, writes) = match &operation.action {
-            Action::Read(value) => (Some(id_of(value.as_ref())), None),
-            Action::Write(value) => (None, Some(id_of(value.as_ref()))),
-            Action::CompareAndSet { expected, new } => (Some(id_of(expected.as_ref())), Some(id_of(new.as_ref()))),
+        let (reads, writes, adds) = match &operation.action {
+            Action::Read(value) => (id_of(value.as_ref()), None, None),
+            Action::Write(value) | Action::Initial(value) => (None, id_of(value.as_ref()), None),
+            Action::CompareAndSet { expected, new } => (id_of(expected.as_ref()), id_of(new.as_ref()), None),
+            &Action::Increment { by, sum } => {
+                let sum = sum.filter(|_| end != NEVER);
+                // If this wraps, the increment overflows, and so can never take effect.
+                let before = sum.map(|sum| sum.wrapping_sub(by));
+                (before.map(ValueId::Number), sum.map(ValueId::Number), Some(by))
+            }
         };
-        accesses.push(Access { reads, writes, start: operation.start.tick, end, index });
+        accesses.push(Access { reads, writes, adds, start: operation.start.tick, end, index });
     }
     accesses
 }
@@ -115,12 +165,9 @@ impl DoneWrites {
     }
 }
 
-/// Returns, for each tick, the highest among it and the earlier ones.
-pub fn running_max(ticks: impl Iterator<Item = u64>) -> Vec<u64> {
-    let mut highest = 0;
-    let raise = |tick| {
-        highest = highest.max(tick);
-        highest
-    };
-    ticks.map(raise).collect()
+/// Returns, for each number, the highest among it and the earlier ones.
+pub fn running_max<T: Ord + Copy>(numbers: impl Iterator<Item = T>) -> Vec<T> {
+    let mut highest: Option<T> = None;
+    let raise = |number: T| *highest.insert(highest.map_or(number, |highest| highest.max(number)));
+    numbers.map(raise).collect()
 }

@@ -1,18 +1,18 @@
 //! Decides whether one key is linearizable.
 //!
-//! If each write has its own value, the check of [`zones`] takes O(n log n). With compare-and-set, deletes or repeated
-//! values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and remembers
+//! If each write has its own value, the check of [`zones`] takes O(n log n). With conditions, increments, deletes or
+//! repeated values the problem is NP-complete. Then a depth-first search looks for an order (Wing and Gong, 1993), and remembers
 //! the states that it has been in (Lowe, "Testing for Linearizability", 2017). It gives up when its budget is spent.
 //!
 //! Four rules keep the search small. None loses an order:
 //! - A read that matches the present value takes effect at once. It changes nothing, so waiting cannot help.
-//! - An indeterminate write takes effect only if another operation needs its value.
+//! - An indeterminate write takes effect only if another operation needs its value, or one that increments make of it.
 //! - Of several indeterminate writes that do the same, the earliest is taken.
 //! - A state is skipped if the same one was reached before, and with no other indeterminate writes used up.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::register::{Access, NEVER, NIL, ValueId};
+use super::register::{Access, NEVER, ValueId};
 use super::zones::{self, Anomaly, HistoryAction, HistoryEntry};
 
 /// The answer for one key.
@@ -49,8 +49,9 @@ pub fn decide(accesses: &[Access], budget: &mut Budget) -> Decision {
 fn decide_by_zones(accesses: &[Access]) -> Option<Decision> {
     let entry = |access: &Access| {
         let action = match (access.reads, access.writes) {
-            (Some(value), None) => HistoryAction::Read((value != NIL).then_some(value.into())),
-            (None, Some(value)) if value != NIL => HistoryAction::Write(value.into()),
+            (Some(ValueId::Nil), None) => HistoryAction::Read(None),
+            (Some(ValueId::Other(value)), None) => HistoryAction::Read(Some(value.into())),
+            (None, Some(ValueId::Other(value))) => HistoryAction::Write(value.into()),
             _ => return None,
         };
         Some(HistoryEntry { key: (), start: access.start, finish: access.is_done().then_some(access.end), action })
@@ -71,6 +72,8 @@ struct Search {
     /// The indeterminate writes, by the value that they write and then by the value that they need. Each list is in
     /// the order of the starts.
     indeterminate: BTreeMap<ValueId, BTreeMap<Option<ValueId>, Vec<Access>>>,
+    /// The indeterminate increments, by their amount, and in the same order.
+    increments: BTreeMap<i64, Vec<Access>>,
 }
 
 /// A point in the search: the result of putting some accesses in order.
@@ -105,10 +108,12 @@ impl Search {
         let mut by_start = accesses.to_vec();
         by_start.sort_by_key(|access| access.start);
 
-        let mut search = Search { done: Vec::new(), indeterminate: BTreeMap::new() };
+        let mut search = Search { done: Vec::new(), indeterminate: BTreeMap::new(), increments: BTreeMap::new() };
         for access in by_start {
             if access.is_done() {
                 search.done.push(access);
+            } else if let Some(by) = access.adds {
+                search.increments.entry(by).or_default().push(access);
             } else if let Some(value) = access.writes {
                 search.indeterminate.entry(value).or_default().entry(access.reads).or_default().push(access);
             }
@@ -117,7 +122,8 @@ impl Search {
     }
 
     fn run(&self, budget: &mut Budget) -> Decision {
-        let mut first = State { position: Position { value: NIL, admitted: 0, open: Vec::new() }, used: Vec::new() };
+        let position = Position { value: ValueId::Nil, admitted: 0, open: Vec::new() };
+        let mut first = State { position, used: Vec::new() };
         self.admit(&mut first.position);
 
         let mut seen: HashMap<Position, Vec<Vec<usize>>> = HashMap::new();
@@ -158,7 +164,7 @@ impl Search {
     /// Returns the steps that are possible in `state`, the most promising last.
     fn steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
-        let matches = |place: &usize| self.done[*place].reads.is_none_or(|read| read == *value);
+        let matches = |place: &usize| self.done[*place].apply(*value).is_some();
         let mut possible: Vec<usize> = open.iter().copied().filter(matches).collect();
         if let Some(&read) = possible.iter().find(|place| self.done[**place].writes.is_none()) {
             return vec![Step::Done(read)];
@@ -175,19 +181,32 @@ impl Search {
     fn indeterminate_steps(&self, state: &State, budget: &mut Budget) -> Vec<Step> {
         let Position { value, open, .. } = &state.position;
         let deadline = self.deadline(open);
-        let mut needed: Vec<ValueId> = open.iter().filter_map(|place| self.done[*place].reads).collect();
+        let mut needed: Vec<ValueId> = open.iter().flat_map(|place| self.done[*place].found()).collect();
         let mut considered = BTreeSet::from([*value]);
+        let mut next_of = |alike: &[Access]| {
+            // The used ones are always the earliest.
+            let unused = alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
+            budget.spend(1);
+            alike.get(unused).copied().filter(|write| write.start <= deadline)
+        };
 
         let mut steps = Vec::new();
+        if needed.iter().any(|needed| needed != value) {
+            let increments = Vec::from_iter(self.increments.values().filter_map(|alike| next_of(alike)));
+            // Increments may lead from any number to the one that is needed.
+            if !increments.is_empty() {
+                needed.extend(self.indeterminate.keys().take_while(|written| written.number().is_some()));
+            }
+            let step = |it: &Access| Some(Step::Indeterminate { index: it.index, writes: it.apply(*value)? });
+            steps.extend(increments.iter().filter_map(step));
+        }
+
         while let Some(writes) = needed.pop() {
             if !considered.insert(writes) {
                 continue;
             }
             for (&reads, alike) in self.indeterminate.get(&writes).into_iter().flatten() {
-                // The used ones are always the earliest.
-                let unused = alike.partition_point(|write| state.used.binary_search(&write.index).is_ok());
-                budget.spend(1);
-                let Some(write) = alike.get(unused).filter(|write| write.start <= deadline) else { continue };
+                let Some(write) = next_of(alike) else { continue };
                 match reads {
                     // Another indeterminate write may provide the value that this compare-and-set expects.
                     Some(expected) if expected != *value => needed.push(expected),

@@ -1,8 +1,8 @@
 //! Histories for tests, and a checker that tries every order.
 
-use super::{Action, Moment, Operation, Outcome};
+use super::{Action, Moment, Operation, Outcome, number_value};
 use crate::types::rng::Rng;
-use crate::types::{Time, Value};
+use crate::types::{Time, Value, parse_integer};
 
 /// Returns an operation whose ticks are also its microseconds.
 pub fn operation(action: Action, outcome: Outcome, start: u64, end: u64) -> Operation {
@@ -23,6 +23,16 @@ pub fn read(number: u64, start: u64, end: u64) -> Operation {
     operation(Action::Read(value(number)), Outcome::Done, start, end)
 }
 
+/// Adds 1. Without a `sum` it is indeterminate.
+pub fn increment(sum: Option<i64>, start: u64, end: u64) -> Operation {
+    let outcome = if sum.is_some() { Outcome::Done } else { Outcome::Indeterminate };
+    operation(Action::Increment { by: 1, sum }, outcome, start, end)
+}
+
+fn number(held: &Option<Value>) -> i64 {
+    held.as_deref().and_then(parse_integer).unwrap_or(0)
+}
+
 pub fn ended(outcome: Outcome, operation: Operation) -> Operation {
     Operation { outcome, ..operation }
 }
@@ -31,23 +41,52 @@ pub fn ended(outcome: Outcome, operation: Operation) -> Operation {
 ///
 /// The values are below `values`. Without a limit, each write has its own, and there is no compare-and-set.
 pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> Vec<Operation> {
+    played_by(rng, length, overlap, |rng, number, held| {
+        let mut draw = || value(values.map_or(number, |values| rng.below(values)));
+        let (expected, new) = (draw(), draw());
+        match rng.below(if values.is_some() { 6 } else { 4 }) {
+            0 | 1 => Action::Read(held.clone()),
+            2 | 3 => Action::Write(new),
+            4 => Action::CompareAndSet { expected: held.clone(), new: new },
+            _ => Action::CompareAndSet { expected, new: new },
+        }
+    })
+}
+
+/// Returns a history that a correct counter could produce. Unless it `only_rises`, it has other writes too.
+pub fn counted(rng: &mut Rng, length: u64, overlap: u64, only_rises: bool) -> Vec<Operation> {
+    played_by(rng, length, overlap, |rng, _, held| {
+        let add = |by| Action::Increment { by, sum: Some(number(held) + by) };
+        match rng.below(if only_rises { 5 } else { 9 }) {
+            0 | 1 => Action::Read(held.clone()),
+            2 | 3 => add(1),
+            4 => add(2),
+            5 => add(-(rng.below(2) as i64)),
+            6 | 7 => Action::Write(value(rng.below(3))),
+            _ => Action::CompareAndSet { expected: held.clone(), new: value(rng.below(3)) },
+        }
+    })
+}
+
+/// Plays the actions that `draw` chooses, given their number and the key's value.
+fn played_by(
+    rng: &mut Rng,
+    length: u64,
+    overlap: u64,
+    draw: impl Fn(&mut Rng, u64, &Option<Value>) -> Action,
+) -> Vec<Operation> {
     let mut held = None;
     let mut history = Vec::new();
     for number in 1..=length {
-        let mut draw = || value(values.map_or(number, |values| rng.below(values)));
-        let (expected, new) = (draw(), draw());
-        let action = match rng.below(if values.is_some() { 6 } else { 4 }) {
-            0 | 1 => Action::Read(held.clone()),
-            2 | 3 => Action::Write(new.clone()),
-            4 => Action::CompareAndSet { expected: held.clone(), new: new.clone() },
-            _ => Action::CompareAndSet { expected, new: new.clone() },
-        };
-
+        let mut action = draw(rng, number, &held);
         let is_possible = !matches!(&action, Action::CompareAndSet { expected, .. } if *expected != held);
         let is_unanswered = rng.below(length.clamp(4, 50)) == 0;
         let has_effect = is_possible && (!is_unanswered || rng.below(2) == 0);
-        if has_effect && !matches!(action, Action::Read(_)) {
+        if has_effect && let Some(new) = action.written() {
             held = new;
+        }
+        if is_unanswered && let Action::Increment { sum, .. } = &mut action {
+            *sum = None;
         }
 
         // The operation takes effect at this tick. A client may have given up before it.
@@ -63,18 +102,21 @@ pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> 
     history
 }
 
-/// Returns a short history in which up to two operations have read another value than a register would give.
+/// Returns a short history in which a few operations have read another value than a register would give.
 pub fn short(rng: &mut Rng) -> Vec<Operation> {
     let length = 2 + rng.below(9);
     let values = (rng.below(4) > 0).then(|| 2 + rng.below(4));
     let overlap = 1 + rng.below(3);
-    let mut history = played(rng, length, overlap, values);
+    let mut history = match rng.below(4) {
+        kind @ (0 | 1) => counted(rng, length, overlap, kind == 0),
+        _ => played(rng, length, overlap, values),
+    };
     for _ in 0..rng.below(5) {
         let other = value(rng.below(values.unwrap_or(length)));
-        if let Action::Read(read) | Action::CompareAndSet { expected: read, .. } =
-            &mut history[rng.below(length) as usize].action
-        {
-            *read = other;
+        match &mut history[rng.below(length) as usize].action {
+            Action::Read(read) | Action::CompareAndSet { expected: read, .. } => *read = other,
+            Action::Increment { sum: Some(sum), .. } => *sum = number(&other),
+            _ => {}
         }
     }
     history
@@ -93,7 +135,11 @@ fn can_finish(rest: &[&Operation], held: &Option<Value>) -> bool {
         let others = [&rest[..index], &rest[index + 1..]].concat();
         match &rest[index].action {
             Action::Read(value) => value == held && can_finish(&others, held),
-            Action::Write(value) => can_finish(&others, value),
+            Action::Write(value) | Action::Initial(value) => can_finish(&others, value),
+            Action::Increment { by, sum } => {
+                let found = number(held) + by;
+                sum.is_none_or(|sum| sum == found) && can_finish(&others, &number_value(found))
+            }
             Action::CompareAndSet { expected, new } => expected == held && can_finish(&others, new),
         }
     })

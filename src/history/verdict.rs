@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::anomalies::{Anomalies, Outage, longest_outage};
+use super::anomalies::{Anomalies, Evidence};
+use super::outage::{Outage, longest_outage};
 use super::search::{Budget, Decision, decide};
 use super::{Action, Operation, Outcome, proof, register};
 use crate::types::Value;
@@ -17,6 +18,8 @@ pub struct Verdict {
     /// The same for the operations that are no reads.
     pub done_writes: u64,
     pub indeterminate_writes: u64,
+    /// The done operations that tell which value their key had. Without any, every store would pass.
+    pub observations: u64,
     /// The number of keys.
     pub keys: u64,
     /// The keys that are not linearizable, in byte order.
@@ -30,6 +33,19 @@ pub struct Verdict {
     pub read_outage: Option<Outage>,
     /// The same for all other operations.
     pub write_outage: Option<Outage>,
+    /// The requests of a session that are not in its history.
+    pub omissions: Omissions,
+}
+
+/// The requests of a session that its history lacks. The keys are in byte order.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Omissions {
+    /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on an unknown version.
+    pub inexpressible_keys: Vec<Value>,
+    /// The keys that another program may write, and that had a value which the session cannot explain.
+    pub shared_keys: Vec<Value>,
+    /// True if later requests were not recorded for lack of memory.
+    pub is_full: bool,
 }
 
 /// The proof that a key is not linearizable.
@@ -42,12 +58,12 @@ pub struct Violation {
 }
 
 impl Verdict {
-    /// Returns whether all keys are linearizable, or `None` if that is undecided.
+    /// Returns whether all keys are linearizable, or `None` if that is undecided: a part was not judged, or nothing was read.
     pub fn is_linearizable(&self) -> Option<bool> {
         if !self.violated.is_empty() {
             return Some(false);
         }
-        self.undecided.is_empty().then_some(true)
+        (self.undecided.is_empty() && self.observations > 0 && self.omissions == Omissions::default()).then_some(true)
     }
 }
 
@@ -55,17 +71,20 @@ impl Verdict {
 ///
 /// A key takes O(n log n) if each of its writes has its own value. Any other key may take some seconds.
 pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict {
-    let count = |outcome| history.iter().filter(|operation| operation.outcome == outcome).count() as u64;
-    let is_read = |operation: &&Operation| matches!(operation.action, Action::Read(_));
-    let writes = |outcome| history.iter().filter(|it| !is_read(it) && it.outcome == outcome).count() as u64;
+    let requests = || history.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)));
+    let reads = || requests().filter(|operation| !operation.action.is_write());
+    let writes = || requests().filter(|operation| operation.action.is_write());
+    let has = |outcome| move |operation: &&Operation| operation.outcome == outcome;
+    let observations = requests().filter(has(Outcome::Done)).filter(|it| !matches!(it.action, Action::Write(_)));
     let mut verdict = Verdict {
-        done_writes: writes(Outcome::Done),
-        indeterminate_writes: writes(Outcome::Indeterminate),
-        done: count(Outcome::Done),
-        failed: count(Outcome::Failed),
-        indeterminate: count(Outcome::Indeterminate),
-        read_outage: longest_outage(history.iter().filter(is_read)),
-        write_outage: longest_outage(history.iter().filter(|operation| !is_read(operation))),
+        done_writes: writes().filter(has(Outcome::Done)).count() as u64,
+        indeterminate_writes: writes().filter(has(Outcome::Indeterminate)).count() as u64,
+        done: requests().filter(has(Outcome::Done)).count() as u64,
+        failed: requests().filter(has(Outcome::Failed)).count() as u64,
+        indeterminate: requests().filter(has(Outcome::Indeterminate)).count() as u64,
+        observations: observations.count() as u64,
+        read_outage: longest_outage(reads()),
+        write_outage: longest_outage(writes()),
         ..Verdict::default()
     };
 
@@ -85,16 +104,13 @@ pub fn judge(history: &[Operation], progress: &mut dyn FnMut(usize)) -> Verdict 
 
 fn judge_key(key: &Option<Value>, operations: &[&Operation], verdict: &mut Verdict) {
     let accesses = register::accesses(operations);
-    let losses = |anomalies: &Anomalies| anomalies.lost_writes + anomalies.vanished_values;
-    let losses_before = losses(&verdict.anomalies);
-    let wrong_read = verdict.anomalies.add_key(operations, &accesses);
+    let evidence = verdict.anomalies.add_key(operations, &accesses);
     verdict.keys += 1;
 
     // An anomaly decides the key, however hard the search would be.
-    let decision = if wrong_read.is_empty() && losses(&verdict.anomalies) == losses_before {
-        decide(&accesses, &mut Budget::for_accesses(accesses.len()))
-    } else {
-        Decision::NotLinearizable
+    let decision = match evidence {
+        None => decide(&accesses, &mut Budget::for_accesses(accesses.len())),
+        Some(_) => Decision::NotLinearizable,
     };
     match decision {
         Decision::Linearizable => {}
@@ -102,40 +118,36 @@ fn judge_key(key: &Option<Value>, operations: &[&Operation], verdict: &mut Verdi
         Decision::NotLinearizable => {
             verdict.violated.push(key.clone());
             if verdict.violations.len() < MAX_PROOFS {
-                let operations = with_origins(proof::find(&accesses, wrong_read), operations);
+                let proof = match evidence {
+                    Some(Evidence::Counter(pair)) => BTreeSet::from(pair.map(|access| access.index)),
+                    Some(Evidence::WrongRead(suspects)) => with_origins(proof::find(&accesses, suspects), operations),
+                    None => with_origins(proof::find(&accesses, Vec::new()), operations),
+                };
+                let mut operations = Vec::from_iter(proof.into_iter().map(|index| operations[index].clone()));
+                operations.sort_by_key(|operation| operation.start);
                 verdict.violations.push(Violation { key: key.clone(), operations });
             }
         }
     }
 }
 
-/// Returns the operations of a `proof`. If it lacks any write of a value that it reads, the nearest such write is added,
-/// even a failed one: a reader wants to see where the value came from.
-fn with_origins(mut proof: BTreeSet<usize>, operations: &[&Operation]) -> Vec<Operation> {
-    let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| written(operations[*index])).collect();
+/// Completes a `proof`. If it lacks any write of a value that it reads, the nearest such write is added, even a failed
+/// one: a reader wants to see where the value came from.
+fn with_origins(mut proof: BTreeSet<usize>, operations: &[&Operation]) -> BTreeSet<usize> {
+    let mut shown: BTreeSet<_> = proof.iter().filter_map(|index| operations[*index].action.written()).collect();
     for reader in proof.clone().into_iter().map(|index| operations[index]).take(MAX_ORIGINS) {
-        let (Action::Read(value) | Action::CompareAndSet { expected: value, .. }) = &reader.action else { continue };
-        if !shown.insert(value) {
+        let Some(value) = reader.action.found() else { continue };
+        if !shown.insert(value.clone()) {
             continue;
         }
-        let writes = (0..operations.len()).filter(|index| written(operations[*index]) == Some(value));
+        let writes = (0..operations.len()).filter(|index| operations[*index].action.written().as_ref() == Some(&value));
         let distance = |index: &usize| {
             let write = operations[*index];
             (write.start > reader.end, write.outcome == Outcome::Failed, write.start.tick.abs_diff(reader.end.tick))
         };
         proof.extend(writes.min_by_key(distance));
     }
-
-    let mut all: Vec<Operation> = proof.into_iter().map(|index| operations[index].clone()).collect();
-    all.sort_by_key(|operation| operation.start);
-    all
-}
-
-fn written(operation: &Operation) -> Option<&Option<Value>> {
-    match &operation.action {
-        Action::Read(_) => None,
-        Action::Write(value) | Action::CompareAndSet { new: value, .. } => Some(value),
-    }
+    proof
 }
 
 /// The number of keys that get a proof. Nobody reads more, and each takes many searches.

@@ -32,6 +32,9 @@ fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String
         Action::Read(value) if kind == "ok" => ("read", text(value)),
         Action::Read(_) => ("read", text(&None)),
         Action::Write(value) => (if value.is_some() { "write" } else { "delete" }, text(value)),
+        Action::Initial(value) => ("initial", text(value)),
+        Action::Increment { sum: Some(sum), .. } if kind == "ok" => ("incr", sum.to_string()),
+        Action::Increment { by, .. } => ("incr", by.to_string()),
         Action::CompareAndSet { expected, new } => ("cas", format!("[{}, {}]", text(expected), text(new))),
     };
 

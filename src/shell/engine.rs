@@ -25,7 +25,9 @@ pub(super) fn execute(
     cluster.note_faults(false);
     match answer {
         // These are not about the cluster, or the session acts on them.
-        Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_))) => Ok(response),
+        Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_) | Response::Judged { .. })) => {
+            Ok(response)
+        }
         Ok(response) => Ok(Response::Live(Box::new(response))),
         Err(CommandError::Cluster(Error::Unsupported { .. })) => {
             Err(Error::Unsupported { what: name, on: cluster.kind.name(), instead: alternative(name) }.into())
@@ -81,7 +83,9 @@ fn answer(
             }
             reports::waited(duration)
         }
-        Command::Clients(options) => {
+        Command::Clients(mut options) => {
+            // A guest adds no keys unasked, and a workload of YCSB must stay as it is defined.
+            options.has_probes = cluster.directory().is_some() && options.ycsb.is_none() && options.reads < 1.0;
             report_clients(cluster.take_clients(), output)?;
             cluster.start_clients(options)?;
             Response::ClientsStarted { options, until: options.duration }
@@ -149,24 +153,12 @@ pub(super) fn check(cluster: &mut EngineCluster, output: &mut Printer) -> Result
         output.note(&unsettled.diagnostic().message);
     }
 
-    let keys = cluster.recorded_keys();
-    let mut read = 0;
-    let mut timeouts = 0;
-    for (done, key) in (0..).zip(&keys) {
-        if cluster.must_stop() {
-            return Err(CommandError::Stopped { command: "check", holds: ": nothing was judged".to_owned() });
-        }
-        // Without a limit, a cluster that is down would take one timeout for each key.
-        if timeouts == MAX_TIMEOUTS {
-            break;
-        }
-        output.bar(Milestone::Checked(done, keys.len() as u64))?;
-        match cluster.read_back(key) {
-            Ok(_) => read += 1,
-            Err(error) => timeouts += u32::from(error.code() == ErrorCode::Timeout),
-        }
+    // Drawing a bar never fails.
+    let unread = cluster.read_back(&mut |done, all| _ = output.bar(Milestone::Checked(done, all)));
+    if cluster.must_stop() {
+        return Err(CommandError::Stopped { command: "check", holds: ": nothing was judged".to_owned() });
     }
-    Ok(verdict::judge(&cluster.history(), keys.len() - read))
+    Ok(verdict::judge(&cluster.history(), unread))
 }
 
 fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, CommandError> {
@@ -200,8 +192,6 @@ fn alternative(command: &str) -> &'static str {
     }
 }
 
-/// The number of reads of a `check` that may time out.
-const MAX_TIMEOUTS: u32 = 10;
 /// The workloads of a benchmark, each with its share of reads. The writes come first, so that the reads find values.
 const WORKLOADS: [(&str, f64); 3] = [("write", 0.0), ("read", 1.0), ("mixed", 0.5)];
 const BENCHMARK_CLIENTS: usize = 8;

@@ -69,7 +69,7 @@ pub fn run_engines(
         }
         match session.end(ran, false)? {
             SessionStatus::Interrupted => return Ok(SessionStatus::Interrupted),
-            SessionStatus::Done => {}
+            SessionStatus::Done | SessionStatus::Undecided => {}
             failed => status = failed,
         }
     }
@@ -77,8 +77,12 @@ pub fn run_engines(
     let mut output = options.printer();
     output.heading("all")?;
     output.answer("run", &engine::comparison(&runs))?;
-    let is_linearizable = runs.iter().all(|(.., verdict)| verdict.is_linearizable() == Some(true));
-    Ok(if is_linearizable { status } else { SessionStatus::Failed })
+    let has = |decision| runs.iter().any(|(.., verdict)| verdict.is_linearizable() == decision);
+    Ok(match status {
+        _ if has(Some(false)) => SessionStatus::Failed,
+        SessionStatus::Done if has(None) => SessionStatus::Undecided,
+        status => status,
+    })
 }
 
 /// Checks the history, and returns the engine's version with the verdict. Returns `None` after Ctrl-C.

@@ -90,7 +90,7 @@ impl SaveTarget {
         }
         let format = match &*extension(&self.path) {
             "html" => {
-                let verdict = history::judge(&recorded.operations, &mut |_| ());
+                let verdict = recorded.judge();
                 return self.write_verdict(&format!("kvsim> check  # on {store}"), &verdict, &notes);
             }
             "edn" => HistoryFormat::Edn,

@@ -148,6 +148,8 @@ pub struct Session {
     pub has_data_input: bool,
     /// The number of commands and checks that have failed.
     pub failures: u64,
+    /// The number of those that are undecided verdicts.
+    undecided: u64,
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
     names: KnownNames,
@@ -170,6 +172,7 @@ impl Session {
             trusts_scripts: false,
             has_data_input: false,
             failures: 0,
+            undecided: 0,
             sourcing: Vec::new(),
             names: KnownNames::default(),
             roles: Roles::default(),
@@ -226,7 +229,12 @@ impl Session {
         };
         closed?;
         saved?;
-        Ok(if was_stopped { SessionStatus::Interrupted } else { SessionStatus::of(interactive || self.failures == 0) })
+        Ok(match self.failures {
+            _ if was_stopped => SessionStatus::Interrupted,
+            failures if interactive || failures == 0 => SessionStatus::Done,
+            failures if failures == self.undecided => SessionStatus::Undecided,
+            _ => SessionStatus::Failed,
+        })
     }
 
     /// Writes the file of `--save`. An open lesson is saved only if the session's own cluster is unused.
@@ -429,6 +437,9 @@ impl Session {
                 // A lesson shows failures on purpose.
                 if !response.ok() && context.origin != LineOrigin::Lesson {
                     self.failures += 1;
+                    let is_undecided =
+                        matches!(&response, Response::Judged { verdict, .. } if verdict.is_linearizable().is_none());
+                    self.undecided += u64::from(is_undecided);
                 }
                 self.output.answer(name, &response)?;
                 // Tips are only for lines that are typed at the prompt, outside a lesson.

@@ -50,8 +50,14 @@ const ANOMALIES: &[&str] = &[
 
 #[test]
 fn linearizable_history_exits_with_0() {
-    let (code, printed, _) = check(&history(&ANOMALIES[..4]), &[]);
+    let (code, printed, _) = check(&history(&[&ANOMALIES[..2], &ANOMALIES[4..6]].concat()), &[]);
     assert_eq!((code, printed.lines().next()), (Some(0), Some("linearizable")));
+}
+
+#[test]
+fn history_without_a_read_exits_with_3() {
+    let (code, printed, _) = check(&history(&ANOMALIES[..4]), &[]);
+    assert!(code == Some(3) && printed.starts_with("undecided: no read succeeded"), "{printed}");
 }
 
 #[test]
@@ -68,7 +74,9 @@ fn json_has_verdict_and_proof() {
         "command": "check", "ok": false, "linearizable": false, "done": 3, "failed": 0, "indeterminate": 0, "keys": 1,
         "violated_keys": ["apple"], "undecided_keys": [], "unread_keys": 0,
         "lost_writes": 1, "vanished_values": 0, "stale_reads": 1, "max_staleness_us": 1_000,
-        "read_outage": { "from_us": 4_000, "length_us": 1_000 }, "write_outage": { "from_us": 0, "length_us": 1_000 },
+        "unchecked_writes": 0, "written_once": { "checked": 0, "lost": 0 }, "left_out_keys": [], "history_is_full": false,
+        "read_outage": { "from_us": 4_000, "length_us": 1_000, "key": null },
+        "write_outage": { "from_us": 0, "length_us": 1_000, "key": null },
         "violations": [{ "key": "apple", "operations": [
             { "line": 1, "process": 0, "type": "ok", "f": "write", "value": "1" },
             { "line": 3, "process": 0, "type": "ok", "f": "delete", "value": null },

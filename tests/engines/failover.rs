@@ -84,7 +84,7 @@ fn guide_shows_the_table_of_the_example() {
         let row = |line: &str| Vec::from_iter(line.split_whitespace().filter(|word| !word.contains('.'))).join(" ");
         table.lines().skip(1).take(3).map(row).collect()
     };
-    assert_eq!(rows(&printed), ["sim 2 0 0 0 yes", "valkey 2 0 1 2 no", "etcd 1 1 0 0 yes"], "{printed}");
+    assert_eq!(rows(&printed), ["sim 2 0 0 1 0 yes", "valkey 2 0 1 0 2 no", "etcd 1 1 0 0 0 yes"], "{printed}");
     assert_eq!(rows(&printed), rows(kvsim::guide::page("engines").unwrap()));
 }
 
@@ -119,6 +119,9 @@ fn random_faults(read_level: &str) -> Value {
     let run = Run::with(&["--engine", "etcd", "--read", read_level], &(script + "; heal; check"));
     let is_request = |error: &Value| error["command"] == "put" || error["command"] == "get";
     assert!(run.errors.iter().all(is_request), "{:?}", run.errors);
+    let increments = &run.last("clients")["operations"][1];
+    assert!(increments["name"] == "incr" && increments["ok"].as_u64() > Some(0), "{increments}");
+    println!("{increments}");
     let mut verdict = run.last("check").clone();
     verdict["violated_keys"].take();
     println!("{seconds} s with reads at {read_level}: {verdict}");

@@ -19,7 +19,7 @@ use crate::command::error::CommandError;
 use crate::command::escape;
 use crate::command::grammar::{HelpSubject, SPECS, Spec};
 use crate::command::response::{KeyAccess, KeyResult, LoadProgress, Response, TransactionResponse};
-use crate::history::{Action, Operation, Outage, Outcome, Verdict, Violation};
+use crate::history::{Action, Omissions, Operation, Outage, Outcome, Verdict, Violation};
 use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels, Time, Version};
 
@@ -180,7 +180,9 @@ fn value_or_null(value: Option<&[u8]>) -> Value {
 
 /// Describes the verdict on a history. Bytes that are not UTF-8 are shown as replacement characters.
 fn verdict(verdict: &Verdict) -> Value {
-    let outage = |outage: Option<Outage>| outage.map(|it| json!({ "from_us": it.from, "length_us": it.length }));
+    let outage = |it: &Outage| json!({ "from_us": it.from, "length_us": it.length, "key": text_or_null(&it.key) });
+    let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
+    let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| String::from_utf8_lossy(key)));
     let violation = |Violation { key, operations }: &Violation| json!({ "key": text_or_null(key), "operations": list(operations, history_operation) });
     let anomalies = verdict.anomalies;
     json!({
@@ -188,9 +190,11 @@ fn verdict(verdict: &Verdict) -> Value {
         "done": verdict.done, "failed": verdict.failed, "indeterminate": verdict.indeterminate, "keys": verdict.keys,
         "violated_keys": list(&verdict.violated, text_or_null), "undecided_keys": list(&verdict.undecided, text_or_null),
         "lost_writes": anomalies.lost_writes, "vanished_values": anomalies.vanished_values,
-        "unread_keys": anomalies.unread_keys,
+        "unread_keys": anomalies.unread_keys, "unchecked_writes": anomalies.unchecked_writes,
+        "written_once": { "checked": anomalies.sole_writes, "lost": anomalies.lost_sole_writes },
+        "left_out_keys": left_out, "history_is_full": is_full,
         "stale_reads": anomalies.stale_reads, "max_staleness_us": anomalies.max_staleness,
-        "read_outage": outage(verdict.read_outage), "write_outage": outage(verdict.write_outage),
+        "read_outage": verdict.read_outage.as_ref().map(outage), "write_outage": verdict.write_outage.as_ref().map(outage),
         "violations": list(&verdict.violations, violation),
     })
 }
@@ -201,6 +205,8 @@ fn history_operation(operation: &Operation) -> Value {
         Action::Read(value) => ("read", text_or_null(value)),
         Action::Write(None) => ("delete", Value::Null),
         Action::Write(value) => ("write", text_or_null(value)),
+        Action::Initial(value) => ("initial", text_or_null(value)),
+        Action::Increment { by, sum } => ("incr", json!([by, sum])),
         Action::CompareAndSet { expected, new } => ("cas", json!([text_or_null(expected), text_or_null(new)])),
     };
     let kind = match operation.outcome {

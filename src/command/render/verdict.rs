@@ -6,19 +6,18 @@ use super::TextWriter;
 use super::writer::TEXT_WIDTH;
 use crate::api::error::first_names;
 use crate::command::escape;
-use crate::command::numbers::{clock, counted, grouped, timespan};
+use crate::command::numbers::{clock, counted, grouped, share, timespan};
 use crate::command::wrap::widest;
-use crate::history::{Action, Anomalies, Operation, Outage, Outcome, Verdict, Violation};
+use crate::history::{Action, Anomalies, Omissions, Operation, Outage, Outcome, Verdict, Violation};
 use crate::types::Value;
 
 /// Writes a verdict. Hints on how to record a history are left out if it `is_own`.
 pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
     let Verdict { done, failed, indeterminate, keys, violated, undecided, .. } = verdict;
     match verdict.is_linearizable() {
-        Some(true) if *keys == 0 && is_own => out.lead("nothing to judge: the history is empty"),
-        Some(true) if *done == 0 => out.lead("linearizable, but no operation succeeded"),
         Some(true) => out.lead("linearizable"),
         Some(false) => out.error(&format!("not linearizable{}", which_keys(violated, *keys))),
+        None if undecided.is_empty() => out.lead(&format!("undecided: {}", why_undecided(verdict))),
         None => {}
     }
     if !undecided.is_empty() {
@@ -33,21 +32,38 @@ pub(super) fn text(out: &mut TextWriter, verdict: &Verdict, is_own: bool) {
         "{operations} on {}: {done} done, {failed} failed, {indeterminate} indeterminate",
         counted(*keys, "key")
     ));
-    for (kind, outage) in [("read", verdict.read_outage), ("write", verdict.write_outage)] {
-        if let Some(Outage { from, length }) = outage {
-            let length = timespan(length);
-            out.dim(&format!("longest outage of {kind}s: {length}, starting at {}", clock(from)));
+    for (kind, outage) in [("read", &verdict.read_outage), ("write", &verdict.write_outage)] {
+        if let Some(Outage { from, length, key }) = outage {
+            let length = timespan(*length);
+            let place = if key.is_some() { format!(" on key {}", shown(key)) } else { String::new() };
+            out.dim(&format!("longest outage of {kind}s: {length}{place}, starting at {}", clock(*from)));
         }
     }
 
-    if verdict.done > 0 {
-        anomalies(out, &verdict.anomalies);
+    if verdict.observations > 0 {
+        anomalies(out, &verdict.anomalies, verdict.done_writes);
     }
     for proof in &verdict.violations {
         violation(out, proof);
         if !is_own {
             recording_hint(out, &proof.operations);
         }
+    }
+}
+
+/// Returns the reason why a history without a violation does not pass, if the search has decided every key.
+fn why_undecided(verdict: &Verdict) -> String {
+    let Omissions { inexpressible_keys, shared_keys, is_full } = &verdict.omissions;
+    let left_out = (inexpressible_keys.len() + shared_keys.len()) as u64;
+    let rest = if verdict.observations > 0 { "; the rest is linearizable" } else { "" };
+    match verdict {
+        _ if *is_full => format!("the history is full, and lacks the last requests{rest}"),
+        _ if left_out > 0 => {
+            format!("{} of {} could not be judged{rest}", grouped(left_out), counted(left_out + verdict.keys, "key"))
+        }
+        Verdict { keys: 0, .. } => "the history has no operations".to_owned(),
+        Verdict { done: 0, .. } => "no operation succeeded".to_owned(),
+        _ => "no read succeeded, so nothing shows what the store has kept".to_owned(),
     }
 }
 
@@ -60,11 +76,21 @@ fn which_keys(some: &[Option<Value>], all: u64) -> String {
     format!(": {} of {} ({})", grouped(some.len() as u64), counted(all, "key"), first_names(&names, MAX_NAMED_KEYS))
 }
 
-fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
-    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys } = *anomalies;
+fn anomalies(out: &mut TextWriter, anomalies: &Anomalies, acknowledged: u64) {
+    let Anomalies { stale_reads, max_staleness, lost_writes, vanished_values, unread_keys, .. } = *anomalies;
+    let Anomalies { unchecked_writes, sole_writes, lost_sole_writes, .. } = *anomalies;
     if lost_writes > 0 {
         let writes = counted(lost_writes, "lost write");
-        out.line(&format!("{writes}: acknowledged, but the key's last read found an older value"));
+        out.line(&format!("{writes}: acknowledged, but the key was left with an older value"));
+    }
+    if unchecked_writes > 0 {
+        let (some, all) = (grouped(unchecked_writes), counted(acknowledged, "acknowledged write"));
+        out.line(&format!("{some} of {all} not checked for loss: overwritten, or not read at the end"));
+        // These are a sample of all writes in which each loss shows.
+        if sole_writes > 0 {
+            let (lost, all) = (grouped(lost_sole_writes), grouped(sole_writes));
+            out.line(&format!("keys written once: {lost} of {all} lost ({})", share(lost_sole_writes, sole_writes)));
+        }
     }
     if vanished_values > 0 {
         let values = counted(vanished_values, "vanished value");
@@ -77,7 +103,8 @@ fn anomalies(out: &mut TextWriter, anomalies: &Anomalies) {
 
     // A key that was not read may hide any loss.
     let kinds = [
-        (lost_writes == 0 && unread_keys == 0, "lost writes"),
+        (lost_writes == 0 && unchecked_writes == 0, "lost writes"),
+        (lost_writes == 0 && (1..acknowledged).contains(&unchecked_writes), "losses among the checked writes"),
         (vanished_values == 0 && unread_keys == 0, "vanished values"),
         (stale_reads == 0, "stale reads"),
     ];
@@ -138,7 +165,7 @@ fn violation(out: &mut TextWriter, violation: &Violation) {
 /// Two violations are more often mistakes in the recording than in the store.
 fn recording_hint(out: &mut TextWriter, operations: &[Operation]) {
     if operations.len() == 1 {
-        out.dim("hint: if the key had a value when the test began, record a write of it first");
+        out.dim("hint: if the key had a value when the test began, record it first, with the f initial");
     } else if operations.iter().any(|operation| operation.outcome == Outcome::Failed) {
         out.dim("hint: if the failed write only timed out, record it as info, not as fail");
     }
@@ -191,6 +218,9 @@ pub fn operation_label(operation: &Operation) -> String {
         Action::Read(value) => format!("read {}", shown(value)),
         Action::Write(None) => "delete".to_owned(),
         Action::Write(value) => format!("write {}", shown(value)),
+        Action::Initial(value) => format!("at first {}", shown(value)),
+        Action::Increment { by, sum: Some(sum) } => format!("incr by {by} to {sum}"),
+        Action::Increment { by, sum: None } => format!("incr by {by}"),
         Action::CompareAndSet { expected, new } => format!("cas {} to {}", shown(expected), shown(new)),
     };
     match operation.outcome {

@@ -1,6 +1,7 @@
 use super::*;
+use crate::history::Outcome;
 use crate::history::register::accesses;
-use crate::history::testing::{ended, is_linearizable, read, short, write};
+use crate::history::testing::{ended, increment, is_linearizable, read, short, write};
 use crate::types::rng::Rng;
 
 fn anomalies(history: &[Operation]) -> Anomalies {
@@ -53,6 +54,31 @@ fn read_dates_indeterminate_write() {
 }
 
 #[test]
+fn only_the_last_write_is_checked() {
+    let checked = |history: &[Operation]| {
+        let found = anomalies(history);
+        [found.unchecked_writes, found.sole_writes, found.lost_sole_writes]
+    };
+    assert_eq!(checked(&[write(1, 1, 2), read(1, 3, 4), write(2, 5, 6), read(2, 7, 8)]), [1, 0, 0]);
+    assert_eq!(checked(&[write(1, 1, 2), read(1, 3, 4), write(2, 5, 6)]), [1, 0, 0]);
+    assert_eq!(checked(&[write(1, 1, 2)]), [1, 0, 0]);
+    assert_eq!(checked(&[write(1, 1, 2), read(1, 3, 4)]), [0, 1, 0]);
+    assert_eq!(checked(&[write(1, 1, 2), read(0, 3, 4)]), [0, 1, 1]);
+}
+
+#[test]
+fn counter_shows_lost_increments() {
+    let to =
+        |sums: &[i64]| Vec::from_iter((1..).zip(sums).map(|(nth, sum)| increment(Some(*sum), 2 * nth, 2 * nth + 1)));
+    let with_read =
+        |history: Vec<Operation>, number| [history, vec![increment(None, 1, 1), read(number, 50, 51)]].concat();
+    assert_eq!(counts(&with_read(to(&[1, 2, 3, 4]), 1)), [1, 3, 0]);
+    assert_eq!(counts(&with_read(to(&[1, 2, 3, 2, 3, 4]), 4)), [0, 2, 0], "later increments do not hide them");
+    assert_eq!(counts(&with_read(to(&[1, 3]), 3)), [0, 0, 0]);
+    assert_eq!([&to(&[1, 2]), &with_read(to(&[1, 2]), 2)].map(|history| anomalies(history).unchecked_writes), [2, 0]);
+}
+
+#[test]
 fn linearizable_history_has_no_anomaly() {
     let mut rng = Rng::from_seed(2);
     let mut found = [0; 3];
@@ -65,17 +91,4 @@ fn linearizable_history_has_no_anomaly() {
         }
     }
     assert!(found.iter().all(|sum| *sum > 100), "{found:?}");
-}
-
-#[test]
-fn outage_lasts_until_next_success() {
-    let outage = |history: &[Operation]| longest_outage(history.iter()).map(|outage| (outage.from.0, outage.length.0));
-    let failed = |start, end| ended(Outcome::Failed, write(1, start, end));
-    assert_eq!(outage(&[]), None);
-    assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
-    let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
-    assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
-    assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), Some((1, 3)), "no client was waiting in between");
-    assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]), Some((10, 40)), "it ends with the history");
-    assert_eq!(outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]), Some((3, 47)), "the first one waits");
 }

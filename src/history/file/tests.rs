@@ -127,7 +127,7 @@ fn errors_name_their_line() {
     line 2: the time is before that of line 1, where this operation began
     line 2: either all events of clients must have a time, or none
     line 2: the field 'type' must be one of invoke, ok, fail, info, not 'done' (a timeout is info)
-    line 1: the field 'f' must be one of read, write, delete, cas, not 'txn'
+    line 1: the field 'f' must be one of read, write, delete, cas, incr, initial, not 'txn'
     line 1: the field 'value' must be a pair of an old and a new value, not '1'
     line 2: the field 'value' must be a pair of its key and a value, not '[2 1]'
     line 1: the field 'process' must be the number of a client, not 'ann'

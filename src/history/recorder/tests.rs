@@ -3,7 +3,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::api::{ReadReport, WriteReport};
 use crate::history::{HistoryFormat, read, write};
-use crate::types::Version;
+
+fn unlimited() -> HistoryRecorder {
+    HistoryRecorder::new(usize::MAX, Ownership::default())
+}
 
 fn key(name: &str) -> Key {
     Key::new(name).unwrap()
@@ -32,7 +35,7 @@ fn record(recorder: &mut HistoryRecorder, name: &str, action: &KeyAction, answer
 
 #[test]
 fn timeout_is_indeterminate_and_retires_client() {
-    let mut recorder = HistoryRecorder::new(usize::MAX);
+    let mut recorder = unlimited();
     for answer in [written(), Err(Error::NoNodes), timed_out(), written()] {
         record(&mut recorder, "a", &put(b"1"), &answer);
     }
@@ -42,54 +45,132 @@ fn timeout_is_indeterminate_and_retires_client() {
 
 #[test]
 fn read_that_timed_out_is_indeterminate() {
-    let mut recorder = HistoryRecorder::new(usize::MAX);
+    let mut recorder = unlimited();
     let timeout = Error::Relayed(crate::api::Diagnostic::new(ErrorCode::Timeout, "no answer in time"));
     record(&mut recorder, "a", &KeyAction::Get, &Err(timeout));
     assert_eq!(recorder.history().operations[0].outcome, Outcome::Indeterminate);
 }
 
 #[test]
-fn keys_with_ttl_or_foreign_value_are_left_out() {
-    let mut recorder = HistoryRecorder::new(usize::MAX);
-    record(&mut recorder, "foreign", &KeyAction::Get, &found(b"1"));
+fn key_with_ttl_keeps_history_from_passing() {
+    let mut recorder = unlimited();
     recorder.begin(&key("expiring"), &put(b"1"), Some(Time(5)), Time(1));
-    // A failed write that is read is the store's fault, so this key stays.
-    record(&mut recorder, "own", &put(b"1"), &Err(Error::NoNodes));
+    record(&mut recorder, "own", &put(b"1"), &written());
     record(&mut recorder, "own", &KeyAction::Get, &found(b"1"));
 
     let history = recorder.history();
-    assert_eq!(history.foreign_keys, [&b"expiring"[..], b"foreign"].map(Value::from));
+    assert_eq!(history.omissions.inexpressible_keys, [Value::from(&b"expiring"[..])]);
     assert_eq!(Vec::from_iter(history.operations.iter().map(|operation| operation.line)), [1, 3]);
+    assert_eq!(history.judge().is_linearizable(), None);
+}
+
+/// Judges steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v. A saved file must agree.
+fn decision(name: &str, has_old_values: bool, steps: &str) -> Option<bool> {
+    let mut recorder = HistoryRecorder::new(usize::MAX, Ownership { own_prefix: "own".to_owned(), has_old_values });
+    for step in steps.split(' ') {
+        let (action, answer) = match step.as_bytes() {
+            [b'=', value @ ..] => (put(value), written()),
+            [b'+', sum @ ..] => {
+                let report = WriteReport { value: Some(sum.into()), ..WriteReport::new(&key(name), Version::ZERO) };
+                (KeyAction::Change(KeyChange::Increment(1)), Ok(OpReport::Written(report)))
+            }
+            b"nil" => (KeyAction::Get, Ok(OpReport::Read(ReadReport::default()))),
+            value => (KeyAction::Get, found(value)),
+        };
+        record(&mut recorder, name, &action, &answer);
+    }
+
+    let history = recorder.history();
+    for format in [HistoryFormat::Edn, HistoryFormat::JsonLines].into_iter().filter(|_| !history.operations.is_empty())
+    {
+        let saved = read(&write(&history.operations, format), &mut |_| ()).unwrap();
+        // The proofs differ in their ticks.
+        let figures = |verdict| Verdict { violations: Vec::new(), ..verdict };
+        assert_eq!(figures(judge(&saved, &mut |_| ())), figures(history.judge()), "{steps}");
+    }
+    history.judge().is_linearizable()
+}
+
+#[test]
+fn only_evidence_accuses_the_store() {
+    let (yes, no, undecided) = (Some(true), Some(false), None);
+    // On a key of the session that was empty, on one that may have had a value, and on a shared one.
+    for (steps, expected) in [
+        ("nil =a a", [yes, yes, yes]),
+        ("on =off =on on", [no, yes, yes]),
+        ("+6 +7 7", [no, yes, yes]),
+        ("+1 +2 2", [yes, yes, yes]),
+        ("=a garbage", [no, no, undecided]),
+        ("on nil", [no, no, undecided]),
+        ("+1 +5", [no, no, undecided]),
+        ("=a nil", [no, no, no]),
+        ("on =off on", [no, no, no]),
+        ("+1 +2 +3 +4 1", [no, no, no]),
+    ] {
+        let decisions = [decision("own", false, steps), decision("own", true, steps), decision("other", false, steps)];
+        assert_eq!(decisions, expected, "{steps}");
+    }
+}
+
+/// The read that ends first has seen the write, and the other has seen the old value.
+#[test]
+fn any_early_read_may_show_the_initial_value() {
+    let mut recorder = HistoryRecorder::new(usize::MAX, Ownership { has_old_values: true, ..Ownership::default() });
+    let [slow, write] = [KeyAction::Get, put(b"new")].map(|action| recorder.begin(&key("a"), &action, None, Time(1)));
+    record(&mut recorder, "a", &KeyAction::Get, &found(b"new"));
+    recorder.end(write, written().as_ref(), Time(1));
+    recorder.end(slow, found(b"old").as_ref(), Time(1));
+    assert_eq!(recorder.history().judge().is_linearizable(), Some(true));
+}
+
+#[test]
+fn condition_on_a_version_is_judged_by_its_value() {
+    let version = |number| Version { time: Time(number), ..Version::ZERO };
+    let decision = |expected| {
+        let mut recorder = unlimited();
+        for number in [1, 2] {
+            let report = OpReport::Written(WriteReport::new(&key("a"), version(number)));
+            record(&mut recorder, "a", &put(&[number as u8]), &Ok(report));
+        }
+        let change = KeyChange::Write { value: None, condition: Condition::Version(version(expected)) };
+        record(&mut recorder, "a", &KeyAction::Change(change), &written());
+        recorder.history().judge().is_linearizable()
+    };
+    assert_eq!([1, 2, 3].map(decision), [Some(false), Some(true), None]);
 }
 
 #[test]
 fn full_history_takes_no_answers() {
-    let mut recorder = HistoryRecorder::new(1_000);
+    let mut recorder = HistoryRecorder::new(1_000, Ownership::default());
     let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time(1));
     record(&mut recorder, "b", &put(&[0; 1_000]), &written());
     record(&mut recorder, "a", &put(b"unrecorded"), &written());
     recorder.end(read, found(b"unrecorded").as_ref(), Time(1));
 
     let history = recorder.history();
-    assert!(history.is_full && history.foreign_keys.is_empty());
+    assert!(history.omissions == Omissions { is_full: true, ..Omissions::default() });
     assert_eq!(Vec::from_iter(history.operations.iter().map(|it| it.outcome)), [Outcome::Indeterminate; 2]);
 }
 
 #[test]
-fn ticket_from_before_restart_is_ignored() {
-    let mut recorder = HistoryRecorder::new(usize::MAX);
-    let old = recorder.begin(&key("a"), &put(b"1"), None, Time(1));
+fn restart_keeps_writes_that_may_still_come() {
+    let mut recorder = unlimited();
+    record(&mut recorder, "a", &put(b"done"), &written());
+    let old = recorder.begin(&key("a"), &put(b"late"), None, Time(1));
     recorder.restart();
-    recorder.begin(&key("b"), &put(b"2"), None, Time(2));
-    recorder.end(old, written().as_ref(), Time(3));
-    assert_eq!(Vec::from_iter(recorder.history().operations.iter().map(|it| it.outcome)), [Outcome::Indeterminate]);
+    record(&mut recorder, "a", &put(b"new"), &written());
+    recorder.end(old, written().as_ref(), Time(1));
+    record(&mut recorder, "a", &KeyAction::Get, &found(b"late"));
+
+    let verdict = recorder.history().judge();
+    assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
 }
 
 proptest! {
     /// Each step begins a write or a delete, or ends one of those that are open.
     #[test]
     fn saved_history_reads_back(steps in prop::collection::vec((0..6_usize, prop::collection::vec(any::<u8>(), 0..3)), 1..30)) {
-        let mut recorder = HistoryRecorder::new(usize::MAX);
+        let mut recorder = unlimited();
         let mut open = vec![recorder.begin(&key("a \"key\""), &KeyAction::Delete, None, Time(0))];
         for (now, (step, bytes)) in (1..).map(Time).zip(steps) {
             match [written(), timed_out(), Err(Error::NoNodes)].get(step) {

@@ -1,5 +1,5 @@
 use super::*;
-use crate::history::testing::{ended, is_linearizable, played, read, short, value, write};
+use crate::history::testing::{counted, ended, increment, is_linearizable, played, read, short, value, write};
 use crate::types::rng::Rng;
 
 fn verdict(history: &[Operation]) -> Verdict {
@@ -41,11 +41,17 @@ fn other_writes_cannot_refute_proof() {
     for _ in 0..10_000 {
         let history = short(&mut rng);
         let verdict = verdict(&history);
-        assert_eq!(verdict.is_linearizable(), Some(is_linearizable(&history)), "{history:#?}");
+        assert_eq!(
+            (verdict.violated.is_empty(), verdict.undecided.len()),
+            (is_linearizable(&history), 0),
+            "{history:#?}"
+        );
         let Some(Violation { operations, .. }) = verdict.violations.first() else { continue };
 
-        let unconditional = |operation: &Operation| {
-            Some(Operation { action: Action::Write(written(operation)?.clone()), ..operation.clone() })
+        let unconditional = |operation: &Operation| match operation.action {
+            // The proof for a counter relies on all its increments adding to it.
+            Action::Increment { .. } => Some(operation.clone()),
+            _ => Some(Operation { action: Action::Write(operation.action.written()?), ..operation.clone() }),
         };
         let others = history.iter().filter(|operation| !operations.contains(operation)).filter_map(unconditional);
         assert!(!is_linearizable(&Vec::from_iter(others.chain(operations.clone()))), "{operations:#?} of {history:#?}");
@@ -76,4 +82,21 @@ fn stale_read_decides_hard_history() {
 fn unwritten_value_decides_hard_history() {
     let history = Vec::from_iter((0..40).map(|number| write(number, 1, 2)).chain([read(99, 3, 4)]));
     assert_eq!(proof(&history), [read(99, 3, 4)]);
+}
+
+#[test]
+fn history_without_a_read_is_undecided() {
+    let unanswered = ended(Outcome::Indeterminate, read(0, 3, 4));
+    for history in [&[][..], &[ended(Outcome::Failed, write(1, 1, 2))], &[write(1, 1, 2), unanswered]] {
+        assert_eq!(verdict(history).is_linearizable(), None, "{history:?}");
+    }
+    assert_eq!(verdict(&[increment(Some(1), 1, 2)]).is_linearizable(), Some(true));
+}
+
+#[test]
+fn long_counter_is_decided_and_has_short_proof() {
+    let mut history = counted(&mut Rng::from_seed(5), 4_000, 3, true);
+    assert_eq!(verdict(&history).is_linearizable(), Some(true));
+    history.push(read(1, 9_000, 9_001));
+    assert_eq!(proof(&history).len(), 2);
 }

@@ -156,9 +156,10 @@ pub fn comparison(runs: &[(&str, String, Verdict)]) -> Response {
         vec![
             Figure::words("engine", "engine", engine),
             Figure::words("version", "version", version),
-            Figure::count("acknowledged_writes", "writes\nacknowledged", verdict.done_writes),
+            Figure::count("acknowledged_writes", "writes\ndone", verdict.done_writes),
             Figure::count("indeterminate_writes", "writes\nindeterminate", verdict.indeterminate_writes),
             Figure::count("lost_writes", "writes\nlost", verdict.anomalies.lost_writes),
+            Figure::count("unchecked_writes", "writes\nunchecked", verdict.anomalies.unchecked_writes),
             Figure::count("stale_reads", "stale\nreads", verdict.anomalies.stale_reads),
             Figure::new("linearizable", "linearizable", is_linearizable, word),
         ]

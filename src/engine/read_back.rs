@@ -1,0 +1,68 @@
+//! Reads every key of a history once more, so that a verdict can tell a lost write from a late one.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::thread;
+
+use super::adapter::{Client, Request, Retry};
+use super::workload::SharedHistory;
+use crate::api::{ErrorCode, KeyAction};
+use crate::types::{Key, Level};
+
+/// The keys to read, which several clients take in turn.
+pub struct ReadBack<'a> {
+    history: &'a SharedHistory,
+    level: Level,
+    retry: &'a Retry,
+    keys: Vec<Key>,
+    /// The index of the next key.
+    next: AtomicUsize,
+    read: AtomicUsize,
+    timeouts: AtomicUsize,
+}
+
+impl<'a> ReadBack<'a> {
+    pub fn new(history: &'a SharedHistory, level: Level, retry: &'a Retry) -> ReadBack<'a> {
+        let keys = history.recorder().keys().iter().filter_map(|key| Key::new(&**key).ok()).collect();
+        ReadBack { history, level, retry, keys, next: 0.into(), read: 0.into(), timeouts: 0.into() }
+    }
+
+    /// Reads with `client`, and with new ones if there are many keys. Returns the number of keys that were not read.
+    pub fn run(
+        &self,
+        client: &mut dyn Client,
+        new_client: impl Fn() -> Box<dyn Client>,
+        progress: &mut dyn FnMut(u64, u64),
+    ) -> usize {
+        thread::scope(|scope| {
+            for _ in 1..MAX_CLIENTS.min(self.keys.len() / KEYS_PER_CLIENT) {
+                let mut client = new_client();
+                // If a thread cannot start, the others read its keys.
+                let _ = thread::Builder::new().spawn_scoped(scope, move || while self.read_next(&mut *client) {});
+            }
+            while self.read_next(client) {
+                progress(self.next.load(Relaxed).min(self.keys.len()) as u64, self.keys.len() as u64);
+            }
+        });
+        self.keys.len() - self.read.load(Relaxed)
+    }
+
+    /// Reads one key. Returns false if none is to be read any more.
+    fn read_next(&self, client: &mut dyn Client) -> bool {
+        // Without a limit, a cluster that is down would take one timeout for each key.
+        if self.retry.is_interrupted() || self.timeouts.load(Relaxed) >= MAX_TIMEOUTS {
+            return false;
+        }
+        let Some(key) = self.keys.get(self.next.fetch_add(1, Relaxed)) else { return false };
+        match self.history.call(client, &Request::new(key, &KeyAction::Get, self.level)) {
+            Ok(_) => self.read.fetch_add(1, Relaxed),
+            Err(error) => self.timeouts.fetch_add(usize::from(error.code() == ErrorCode::Timeout), Relaxed),
+        };
+        true
+    }
+}
+
+/// Clients write tens of thousands of keys once. Over a slow network, one client would read them for many minutes.
+const MAX_CLIENTS: usize = 8;
+const KEYS_PER_CLIENT: usize = 100;
+/// The number of reads that may time out.
+const MAX_TIMEOUTS: usize = 10;

@@ -1,0 +1,85 @@
+//! Finds the stale reads and the lost increments of a counter, in O(n log n).
+//!
+//! A *counter* is a key whose increments all add at least 1, and begin after its other writes have ended. From then on
+//! its number never falls, and never passes the same number twice. That holds whatever indeterminate increments do, so
+//! two operations are enough to prove a loss.
+
+use super::anomalies::{Evidence, KeyFindings};
+use super::register::{Access, running_max};
+
+/// Returns the anomalies of a key, or `None` if it is no counter.
+pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Option<KeyFindings> {
+    let increments = || accesses.iter().filter(|access| access.adds.is_some());
+    let first_start = increments().map(|increment| increment.start).min()?;
+    let other_writes = accesses.iter().filter(|access| access.adds.is_none() && access.writes.is_some());
+    let counts_from = other_writes.map(|write| write.end).max().unwrap_or(0);
+    if counts_from >= first_start || increments().any(|increment| increment.adds < Some(1)) {
+        return None;
+    }
+
+    let counted = accesses.iter().filter(|access| access.start > counts_from);
+    let mut steps: Vec<Step> = counted.filter_map(Step::of).collect();
+    let mut found = KeyFindings::default();
+    let fall = find_falls(&mut steps, &mut found);
+    let repetition = find_losses(&mut steps, last_read, &mut found);
+    found.evidence = fall.or(repetition).map(Evidence::Counter);
+    Some(found)
+}
+
+/// A done read or increment, with the counter's number before it and after it.
+#[derive(Clone, Copy)]
+struct Step {
+    access: Access,
+    from: i64,
+    to: i64,
+}
+
+impl Step {
+    fn of(access: &Access) -> Option<Step> {
+        let from = access.reads?.number()?;
+        Some(Step { access: *access, from, to: access.writes.map_or(Some(from), |sum| sum.number())? })
+    }
+}
+
+/// Adds the stale reads. Returns the first operation that found less than an earlier one had left, after that one.
+fn find_falls(steps: &mut [Step], found: &mut KeyFindings) -> Option<[Access; 2]> {
+    steps.sort_by_key(|step| step.access.end);
+    let first_above = |steps: &[Step], highest: &[i64], later: &Step| {
+        let earlier = steps.get(highest.partition_point(|number| *number <= later.from))?;
+        (earlier.access.end < later.access.start).then_some([earlier.access, later.access])
+    };
+
+    let increments = Vec::from_iter(steps.iter().copied().filter(|step| step.access.adds.is_some()));
+    let highest_sums = running_max(increments.iter().map(|step| step.to));
+    let reads = steps.iter().filter(|step| step.access.adds.is_none());
+    let stale = reads.filter_map(|read| first_above(&increments, &highest_sums, read));
+    found.stale.extend(stale.map(|[newer, read]| (read.index, newer.index)));
+
+    let highest = running_max(steps.iter().map(|step| step.to));
+    steps.iter().find_map(|step| first_above(steps, &highest, step))
+}
+
+/// Sorts the increments into lost and kept ones. Returns two that have passed the same number, if there are any.
+fn find_losses(steps: &mut [Step], last_read: Option<&Access>, found: &mut KeyFindings) -> Option<[Access; 2]> {
+    let last_read = last_read.and_then(Step::of);
+    // In this order, the most increments are kept that can be. So the losses are certain, but may not be all.
+    steps.sort_by_key(|step| (step.to, std::cmp::Reverse(step.access.start)));
+
+    let mut repetition = None;
+    let mut previous: Option<&Step> = None;
+    for step in steps.iter().filter(|step| step.access.adds.is_some()) {
+        let last_read = last_read.filter(|read| read.access.start > step.access.end);
+        if let Some(other) = previous.filter(|other| other.to > step.from) {
+            repetition.get_or_insert([other.access, step.access]);
+            found.lost.push(step.access.index);
+            continue;
+        }
+        previous = Some(step);
+        match last_read {
+            Some(read) if read.from < step.to => found.lost.push(step.access.index),
+            Some(_) => found.kept.push(step.access.index),
+            None => {}
+        }
+    }
+    repetition
+}

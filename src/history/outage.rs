@@ -1,0 +1,147 @@
+//! Finds the longest time in which clients tried, and no request succeeded: on all keys, or on one.
+//!
+//! A store with shards can serve most keys while some are unavailable. A history does not know the shards, so each key
+//! is measured alone too.
+//!
+//! A key is tried only now and then, and two of its failures may belong to different faults. So the outage of a key never
+//! spans a *calm* time: a second or more in which requests succeed, and none fails.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::{Moment, Operation, Outcome};
+use crate::types::{Time, Value};
+
+/// A time in which clients tried, and no request succeeded.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outage {
+    /// The time of its start, on the clock of the history.
+    pub from: Time,
+    pub length: Time,
+    /// The key that it was seen on, if it was shorter on all keys together.
+    pub key: Option<Value>,
+}
+
+/// Returns the longest outage of `operations`, or `None` if there are none or they have no times.
+pub(super) fn longest_outage<'a>(operations: impl Iterator<Item = &'a Operation>) -> Option<Outage> {
+    let mut by_end: Vec<&Operation> = operations.collect();
+    by_end.sort_by_key(|operation| operation.end);
+    let mut longest = longest_of(&by_end)?;
+
+    let calm_ends = calm_ends(&by_end);
+    let mut parts: HashMap<(&Option<Value>, usize), Vec<&Operation>> = HashMap::new();
+    for operation in by_end {
+        let calm_times = calm_ends.partition_point(|end| *end <= operation.start);
+        parts.entry((&operation.key, calm_times)).or_default().push(operation);
+    }
+    for ((key, _), part) in BTreeMap::from_iter(parts) {
+        if let Some(outage) = longest_of(&part).filter(|outage| outage.length > longest.length) {
+            longest = Outage { key: key.clone(), ..outage };
+        }
+    }
+    Some(longest)
+}
+
+/// Returns the start of each failing request that ends a calm time.
+fn calm_ends(by_end: &[&Operation]) -> Vec<Moment> {
+    let (successes, mut failures): (Vec<&Operation>, Vec<_>) =
+        by_end.iter().partition(|it| it.outcome == Outcome::Done);
+    failures.sort_by_key(|failure| failure.start);
+
+    let mut ends = Vec::new();
+    let mut failing_until: Option<Moment> = None;
+    for failure in failures {
+        if let Some(from) = failing_until
+            && failure.start.since(from) >= Some(MIN_CALM)
+        {
+            let next_success = successes.get(successes.partition_point(|success| success.end <= from));
+            if next_success.is_some_and(|success| success.end < failure.start) {
+                ends.push(failure.start);
+            }
+        }
+        failing_until = failing_until.max(Some(failure.end));
+    }
+    ends
+}
+
+/// Returns the longest outage that these operations show together. They are in the order of their ends.
+///
+/// An outage lies between two successes. It lacks the time before the first request, and if no client is waiting at the
+/// last failure, the time after that: nobody has seen the store then.
+fn longest_of(by_end: &[&Operation]) -> Option<Outage> {
+    // A request that is answered after the outage may have been waiting during it. So the walk goes back in time.
+    let mut longest: Option<Outage> = None;
+    let mut first_request: Option<Moment> = None;
+    let mut periods = by_end.split_inclusive(|operation| operation.outcome == Outcome::Done).rev().peekable();
+    while let Some(period) = periods.next() {
+        let last_success = periods.peek().and_then(|earlier| earlier.last()).map(|operation| operation.end);
+        let (last, failures) = period.split_last()?;
+        let waiting_since = first_request.map_or(last.start, |first| first.min(last.start));
+        first_request = failures.iter().map(|operation| operation.start).chain([waiting_since]).min();
+
+        let spans = match failures.last() {
+            Some(failure) if last.outcome == Outcome::Done && failure.end < waiting_since => {
+                &[(waiting_since, last.end), (first_request?, failure.end)][..]
+            }
+            _ => &[(first_request?, last.end)],
+        };
+        for (from, until) in spans {
+            let from = last_success.map_or(*from, |success| success.max(*from));
+            let outage = Outage { from: from.time?, length: until.since(from)?, key: None };
+            if longest.as_ref().is_none_or(|longest| outage.length >= longest.length) {
+                longest = Some(outage);
+            }
+        }
+    }
+    longest
+}
+
+const MIN_CALM: Time = Time::SECOND;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::testing::{ended, value, write};
+
+    fn failed(start: u64, end: u64) -> Operation {
+        ended(Outcome::Failed, write(1, start, end))
+    }
+
+    #[test]
+    fn outage_lasts_until_next_success() {
+        let outage =
+            |history: &[Operation]| longest_outage(history.iter()).map(|outage| (outage.from.0, outage.length.0));
+        assert_eq!(outage(&[]), None);
+        assert_eq!(outage(&[write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 20, 30)]), Some((10, 20)));
+        let idle = [write(1, 1, 2), failed(10, 11), failed(20, 21), write(1, 99, 100)];
+        assert_eq!(outage(&idle), Some((10, 11)), "nobody tried after the last failure");
+        assert_eq!(outage(&[write(1, 1, 4), write(1, 100, 101)]), Some((1, 3)), "no client was waiting in between");
+        assert_eq!(
+            outage(&[write(1, 1, 2), failed(10, 11), failed(20, 50)]),
+            Some((10, 40)),
+            "it ends with the history"
+        );
+        assert_eq!(outage(&[write(1, 1, 60), write(1, 2, 3), write(1, 49, 50)]), Some((3, 47)), "the first one waits");
+    }
+
+    /// Key 1 fails in each tenth of a second that `fails`, and key 2 always succeeds.
+    fn outage_of_key(fails: fn(u64) -> bool) -> Outage {
+        let tenth = |nth: u64| {
+            let start = nth * 100_000;
+            let failure = fails(nth).then(|| Operation { key: value(1), ..failed(start, start + 1) });
+            failure.into_iter().chain([Operation { key: value(2), ..write(1, start + 2, start + 3) }])
+        };
+        longest_outage(Vec::from_iter((1..100).flat_map(tenth)).iter()).unwrap()
+    }
+
+    #[test]
+    fn other_keys_do_not_hide_an_outage() {
+        let outage = outage_of_key(|nth| (10..=90).contains(&nth));
+        assert_eq!(outage, Outage { from: Time::SECOND, length: Time(8_000_001), key: value(1) });
+    }
+
+    #[test]
+    fn two_faults_are_not_one_outage() {
+        let outage = outage_of_key(|nth| (10..=12).contains(&nth) || (85..=90).contains(&nth));
+        assert_eq!((outage.from, outage.length), (Time(8_500_000), Time(500_001)));
+    }
+}
