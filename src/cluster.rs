@@ -269,7 +269,6 @@ pub struct Cluster {
     /// The answers that their callers have not taken yet. Boxed, because a map moves its entries.
     answers: BTreeMap<OperationId, Box<Result<OpReport, Error>>>,
     workload: workload::WorkloadState,
-    history: history::SimHistory,
     transactions: crate::api::OpenTransactions,
     interrupt: InterruptState,
     /// An empty buffer for the outputs of nodes, kept to avoid allocations.
@@ -300,7 +299,6 @@ impl Cluster {
             changes: Default::default(),
             answers: BTreeMap::new(),
             workload: Default::default(),
-            history: Default::default(),
             transactions: Default::default(),
             interrupt: InterruptState::default(),
             outputs: Vec::new(),

@@ -7,7 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `recorder` | records the history of a session |
-//! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON Lines |
+//! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON |
 //! | `verdict` | judges it key by key, with the modules below |
 //! | `anomalies`, `counter` | find stale reads and lost writes, of a register and of a counter |
 //! | `outage` | finds the longest time without a success |
@@ -42,6 +42,10 @@ pub use recorder::{HistoryRecorder, Ownership, RecordedHistory, Ticket};
 pub use verdict::{Omissions, Verdict, Violation, judge};
 pub use writer::{HistoryFormat, write};
 
+use std::collections::BTreeSet;
+
+use crate::api::recording::Label;
+use crate::api::workload::FaultPeriod;
 use crate::types::{Time, Value};
 
 /// One request of a client, and its outcome.
@@ -49,6 +53,8 @@ use crate::types::{Time, Value};
 pub struct Operation {
     /// The number of the client.
     pub client: u64,
+    /// The node that the request was sent to, if that is known. No verdict depends on it.
+    pub node: Option<Label>,
     /// The key; `None` in a history of a single register.
     pub key: Option<Value>,
     pub action: Action,
@@ -118,6 +124,23 @@ pub enum Outcome {
     Indeterminate,
 }
 
+/// A fault, with the moments at which it began and ended. No verdict depends on it.
+pub type HistoryFault = FaultPeriod<Moment>;
+
+/// The names of the nodes, which millions of operations share.
+#[derive(Debug, Default)]
+struct NodeNames(BTreeSet<Label>);
+
+impl NodeNames {
+    fn share(&mut self, name: &str) -> Label {
+        self.0.get(name).cloned().unwrap_or_else(|| {
+            let label = Label::from(name);
+            self.0.insert(label.clone());
+            label
+        })
+    }
+}
+
 /// A point in a history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Moment {
@@ -133,3 +156,7 @@ impl Moment {
         Some(self.time?.since(earlier.time?))
     }
 }
+
+/// The field `f` of the nemesis's events that kvsim writes. Their value is the name of the fault.
+const START_FAULT: &str = "start-fault";
+const STOP_FAULT: &str = "stop-fault";

@@ -17,7 +17,7 @@ mod keys;
 mod tests;
 mod timeline;
 
-pub(crate) use timeline::FaultLog;
+pub(crate) use timeline::{FaultLog, FaultPeriod};
 
 use self::keys::KeyChooser;
 use self::timeline::Timeline;

@@ -98,7 +98,7 @@ impl Administration for Cluster {
         };
 
         if let AdminResult::Cleared(_) = result {
-            self.history.recorder.restart();
+            self.observers.history.recorder.restart();
         }
         Ok(result)
     }

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use super::check::Checkers;
 use super::check::rules::Finding;
+use super::history::SimHistory;
 use super::record::metrics::Metrics;
 use super::record::recorder::Recorder;
 use super::record::trace::Trace;
@@ -23,6 +24,7 @@ pub(super) struct Observers {
     pub metrics: Metrics,
     /// Present while the session is recorded for the page.
     pub recorder: Option<Box<Recorder>>,
+    pub history: SimHistory,
     /// Present while simulated clients run whose report has intervals.
     pub faults: Option<FaultLog>,
     /// Present while a test or a campaign watches the cluster.
@@ -47,9 +49,11 @@ impl Sink for Observers {
         | Observation::ProcessEnded { .. }
         | Observation::HostRemoved(_)
         | Observation::TopologyChanged { .. } = observation
-            && let Some(faults) = &mut self.faults
         {
-            faults.update(world.now, world.disturbances());
+            self.history.note_faults(world);
+            if let Some(faults) = &mut self.faults {
+                faults.update(world.now, world.disturbances());
+            }
         }
         if let Some(recorder) = &mut self.recorder
             && !recorder.ignores(observation)

@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Starts to record for the page, and for the history.
     pub(crate) fn start_recording(&mut self) {
-        self.history = super::history::SimHistory::enabled(!self.world.dir.directory.is_new);
+        self.observers.history = super::history::SimHistory::enabled(&self.world);
         self.observers.recorder = Some(Box::new(Recorder::new(&self.world)));
     }
 

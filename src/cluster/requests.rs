@@ -112,6 +112,7 @@ impl Cluster {
         let levels = self.world.config.levels;
         let level = options.level.unwrap_or(if is_write { levels.write } else { levels.read });
         let coordinator = choose_coordinator(&self.world, &key, is_write, level, options.via.as_deref());
+        self.observers.history.coordinator = coordinator.as_ref().ok().copied();
         let coordinator = coordinator.and_then(|node| match self.world.nodes.get(&node) {
             Some(host) if host.in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight: host.in_flight }),
             _ => Ok(node),

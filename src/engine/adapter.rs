@@ -3,6 +3,7 @@
 //! A request ends in one of three ways, and the errors here keep them apart. A timeout that counted as a failure would
 //! accuse a correct store, since the write may still take effect.
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -85,12 +86,28 @@ pub struct Request<'a> {
     pub only_if_absent: bool,
     /// True for a get that must report the value's TTL.
     pub reads_ttl: bool,
+    /// The name of the node that the client has tried last, for the history.
+    pub sent_to: Cell<Option<String>>,
 }
 
 impl<'a> Request<'a> {
     /// Returns a request without options.
     pub fn new(key: &'a Key, action: &'a KeyAction, level: Level) -> Request<'a> {
-        Request { key, action, level, via: None, ttl: None, only_if_absent: false, reads_ttl: false }
+        Request {
+            key,
+            action,
+            level,
+            via: None,
+            ttl: None,
+            only_if_absent: false,
+            reads_ttl: false,
+            sent_to: Cell::default(),
+        }
+    }
+
+    /// Notes that the request goes to `node` now. A client calls it for each node that it tries.
+    pub fn note_node(&self, node: &Endpoint) {
+        self.sent_to.set(Some(node.name.clone()));
     }
 
     pub fn is_write(&self) -> bool {

@@ -392,6 +392,7 @@ impl EngineCluster {
         }
         check_size(members.len() + 1)?;
         let before = self.prepare_change(&members)?;
+        self.note_faults(true);
 
         let site = self.local()?.new_site(name)?;
         if let Err(failure) = self.engine.before_join(&site, &members, &self.retry) {
@@ -429,6 +430,7 @@ impl EngineCluster {
             return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), "add another node first"));
         }
         let before = self.prepare_change(if is_down { &others } else { &members })?;
+        self.note_faults(true);
 
         self.engine.remove(&site, is_down, &others, &self.retry).map_err(|failure| match failure.code() {
             ErrorCode::Unsupported | ErrorCode::NodeState => failure,
@@ -519,14 +521,17 @@ impl EngineCluster {
         Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
     }
 
-    /// Tells running clients which faults are on, and whether the ring `is_changing`.
+    /// Tells the history and running clients which faults are on, and whether the ring `is_changing`.
     pub fn note_faults(&mut self, is_changing: bool) {
-        let (Some(clients), Some(local)) = (&mut self.clients, &mut self.local) else { return };
+        let Some(local) = &mut self.local else { return };
         let mut faults: Vec<String> = local.faults.iter().map(ToString::to_string).collect();
         let down = local.sites().into_iter().filter(|site| local.state(&site.name) == "down");
         faults.extend(down.map(|site| format!("{} down", site.name)));
         faults.extend(is_changing.then(|| "ring change".to_owned()));
-        clients.note_faults(faults);
+        self.history.note_faults(faults.clone());
+        if let Some(clients) = &mut self.clients {
+            clients.note_faults(faults);
+        }
     }
 
     /// Returns the report of the clients, if they have ended since the previous call.
@@ -628,6 +633,7 @@ impl EngineCluster {
             ttl: options.ttl,
             only_if_absent: is_foreign && self.local.is_none(),
             reads_ttl,
+            sent_to: None.into(),
         };
         self.engine.check(&request)?;
         let report = self.history.call(&mut *self.client, &request)?;

@@ -129,6 +129,7 @@ impl EtcdClient {
     fn send(&mut self, request: &Request, path: &str, body: &Json, is_write: bool) -> Result<(Json, Answer), Error> {
         let access = Arc::clone(&self.gateway.access);
         let (node, reply) = self.preferred.send(&access, request.via.as_ref(), |node| {
+            request.note_node(node);
             Ok((node.name.clone(), self.gateway.post(node, path, body, is_write)?))
         })?;
         let replicas: Vec<String> = access.endpoints().into_iter().map(|endpoint| endpoint.name).collect();

@@ -82,6 +82,7 @@ impl Client for KvsimClient {
         let timeout = self.access.timeout;
         let mut send = |http: &NodeRequest| {
             self.preferred.send(&self.access, request.via.as_ref(), |node| {
+                request.note_node(node);
                 let response = send(&self.agent, node, http)?;
                 // The next request goes to another node after an error, but not after an answer about the key.
                 if response.status < 500 { Ok(response) } else { Err(response.error()) }

@@ -33,8 +33,17 @@ impl SharedHistory {
         // The clock is read under the lock, so that the times are in the order of the events.
         let ticket = self.recorder().begin(request.key, request.action, request.ttl, self.clock.now());
         let result = call(client, request);
-        self.recorder().end(ticket, result.as_ref(), self.clock.now());
+        let mut recorder = self.recorder();
+        if let Some(node) = request.sent_to.take() {
+            recorder.note_node(ticket, &node);
+        }
+        recorder.end(ticket, result.as_ref(), self.clock.now());
         result
+    }
+
+    /// Records the faults that are on from now.
+    pub fn note_faults(&self, faults: Vec<String>) {
+        self.recorder().note_faults(faults, self.clock.now());
     }
 }
 

@@ -1,15 +1,19 @@
-//! Reads a history from a file in Jepsen's format: a list of events, in EDN or in JSON Lines.
+//! Reads a history from a file in Jepsen's format: a list of events, in EDN or in JSON.
 //!
 //! An operation is two events of one `process`: an `invoke`, and later an `ok`, a `fail` or an `info`. The
 //! [guide](mod@crate::guide::histories) describes the fields. `edn` and `json` turn the text into [`Event`]s, and this
-//! file pairs them.
+//! file pairs them. `nemesis` finds the faults in the events that no client has made.
 
+mod cursor;
 mod edn;
 mod json;
+mod nemesis;
 
 use std::collections::BTreeMap;
 
-use super::{Action, Moment, Operation, Outcome};
+use self::nemesis::NemesisEvent;
+use super::{Action, Moment, NodeNames, Operation, Outcome, RecordedHistory};
+use crate::api::recording::Label;
 use crate::types::{Time, Value, escape, parse_integer};
 
 /// The reason why a text is not a history.
@@ -25,7 +29,7 @@ pub struct MalformedHistory {
 ///
 /// # Errors
 /// The first event that is malformed or out of place. An empty text is refused too: it is more likely a mistake than a history.
-pub fn read(text: &str, progress: &mut dyn FnMut(usize)) -> Result<Vec<Operation>, MalformedHistory> {
+pub fn read(text: &str, progress: &mut dyn FnMut(usize)) -> Result<RecordedHistory, MalformedHistory> {
     // A program on Windows may write a byte order mark.
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.trim().is_empty() {
@@ -48,7 +52,8 @@ pub fn read(text: &str, progress: &mut dyn FnMut(usize)) -> Result<Vec<Operation
     } else {
         edn::read(text, &mut on_event)?;
     }
-    requests.into_operations()
+    let faults = nemesis::faults(&requests.nemesis);
+    Ok(RecordedHistory { operations: requests.into_operations()?, faults, ..RecordedHistory::default() })
 }
 
 /// One line of a history, with the fields that matter.
@@ -61,6 +66,24 @@ struct Event {
     key: Datum,
     value: Datum,
     time: Datum,
+    node: Datum,
+}
+
+impl Event {
+    /// Refuses the event of a client, if a field that the verdict needs is unreadable.
+    fn check_readable(&self) -> Result<(), String> {
+        let has_no_result = matches!(&self.kind, Datum::Text(kind) if ["fail", "info"].contains(&&**kind));
+        let value = if has_no_result { &Datum::Missing } else { &self.value };
+        let Event { process, kind, function, key, time, .. } = self;
+        let fields =
+            [("process", process), ("type", kind), ("f", function), ("key", key), ("value", value), ("time", time)];
+        for (field, datum) in fields {
+            if let Datum::Unreadable(why) = datum {
+                return Err(format!("cannot read the field '{field}': {why}"));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The content of a field.
@@ -73,12 +96,14 @@ enum Datum {
     /// A string or the name of a keyword. Anything else is its printed form.
     Text(Box<str>),
     List(Vec<Datum>),
+    /// Content that the parser refuses, and why. That is an error only where the verdict needs it.
+    Unreadable(&'static str),
 }
 
 impl Datum {
     fn text(&self) -> String {
         match self {
-            Datum::Missing | Datum::Nil => "nil".to_owned(),
+            Datum::Missing | Datum::Nil | Datum::Unreadable(_) => "nil".to_owned(),
             Datum::Number(number) => number.to_string(),
             Datum::Text(text) => text.to_string(),
             Datum::List(items) => {
@@ -93,7 +118,12 @@ impl Datum {
     }
 
     fn is_some(&self) -> bool {
-        !matches!(self, Datum::Missing | Datum::Nil)
+        !matches!(self, Datum::Missing | Datum::Nil | Datum::Unreadable(_))
+    }
+
+    /// Returns true for the process of which Jepsen records the faults as operations.
+    fn is_nemesis(&self) -> bool {
+        matches!(self, Datum::Text(name) if &**name == "nemesis")
     }
 
     fn value(&self) -> Option<Value> {
@@ -144,6 +174,7 @@ enum Function {
 /// An invocation, and its completion if it has one.
 struct Request {
     client: u64,
+    node: Option<Label>,
     function: Function,
     key: Datum,
     argument: Datum,
@@ -174,14 +205,19 @@ struct Requests {
     latest: Option<Place>,
     /// True if an event has an earlier time than the one before it.
     is_unsorted: bool,
+    nodes: NodeNames,
+    nemesis: Vec<NemesisEvent>,
 }
 
 impl Requests {
     fn add(&mut self, event: Event) -> Result<(), String> {
+        if event.process.is_nemesis() {
+            self.nemesis.extend(NemesisEvent::new(&event, self.last));
+            return Ok(());
+        }
+        event.check_readable()?;
         let client = match &event.process {
             Datum::Number(client) => *client,
-            // Jepsen records the faults that it injects as operations of this process.
-            Datum::Text(name) if &**name == "nemesis" => return Ok(()),
             other => return Err(other.unexpected("process", "the number of a client")),
         };
         let outcome = event.kind.one_of("type", KINDS).map_err(|problem| problem + " (a timeout is info)")?;
@@ -193,6 +229,10 @@ impl Requests {
             Some(outcome) => {
                 let index =
                     self.open.remove(&client).ok_or_else(|| format!("process {client} has no operation to end"))?;
+                // A client that follows redirections knows its node only in the end.
+                if let Some(node) = self.node_of(&event) {
+                    self.all[index].node = Some(node);
+                }
                 self.all[index].finish(outcome, function, event, place)
             }
         }
@@ -211,8 +251,10 @@ impl Requests {
             return Err("either all operations must have a key, or none".to_owned());
         }
 
+        let node = self.node_of(&event);
         self.all.push(Request {
             client,
+            node,
             function,
             key: event.key,
             argument: event.value,
@@ -222,6 +264,10 @@ impl Requests {
             end: place,
         });
         Ok(())
+    }
+
+    fn node_of(&mut self, event: &Event) -> Option<Label> {
+        event.node.is_some().then(|| self.nodes.share(&event.node.text()))
     }
 
     fn place_of(&mut self, event: &Event) -> Result<Place, String> {
@@ -272,9 +318,10 @@ impl Requests {
                 return Err(MalformedHistory { line: request.start.line, problem });
             }
             let (key, action) = request.key_and_action()?;
-            let Request { client, outcome, start, end, .. } = request;
+            let Request { client, node, outcome, start, end, .. } = request;
             operations.push(Operation {
                 client,
+                node,
                 key,
                 action,
                 outcome,

@@ -1,4 +1,4 @@
-//! Records the history of a session: each request, its times, and whether it was done, failed or indeterminate.
+//! Records the history of a session: each request with its node, its times and its outcome, and the faults.
 //!
 //! A request gets the lowest number of a client that is not waiting. As in Jepsen, a client whose request was
 //! indeterminate is never used again, because that request may still be under way.
@@ -8,7 +8,7 @@ mod origins;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 pub use self::origins::Ownership;
-use super::{Action, Moment, Omissions, Operation, Outcome, Verdict, judge};
+use super::{Action, HistoryFault, Moment, NodeNames, Omissions, Operation, Outcome, Verdict, judge};
 use crate::api::{Error, ErrorCode, KeyAction, OpReport};
 use crate::storage::key_map::KeyMap;
 use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_integer};
@@ -17,6 +17,8 @@ use crate::types::{Condition, Key, KeyChange, Time, Value, Version, parse_intege
 #[derive(Debug, Default)]
 pub struct HistoryRecorder {
     operations: Vec<Operation>,
+    faults: Vec<HistoryFault>,
+    nodes: NodeNames,
     /// The index of each operation that has no answer yet, by the tick of its start.
     open: BTreeMap<u64, usize>,
     last: Option<Moment>,
@@ -41,11 +43,13 @@ pub struct HistoryRecorder {
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket(u64);
 
-/// The part of a session's history that can be judged.
+/// The part of a session's history that can be judged, or the history in a file.
 #[derive(Debug, Default)]
 pub struct RecordedHistory {
     /// The operations, with the lines that they have in a [saved file](super::write).
     pub operations: Vec<Operation>,
+    /// The faults, in the order of their starts.
+    pub faults: Vec<HistoryFault>,
     pub omissions: Omissions,
 }
 
@@ -64,10 +68,12 @@ impl HistoryRecorder {
 
     /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
     pub fn restart(&mut self) {
+        let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
         // The ticks go on, so that an old ticket cannot stand for a new request.
         // Clients may have written a key again since it was deleted.
         let ownership = Ownership { has_old_values: true, ..self.ownership.clone() };
-        let new = HistoryRecorder { last: self.last, clients: self.clients, ..Self::new(self.max_bytes, ownership) };
+        let new =
+            HistoryRecorder { last: self.last, clients: self.clients, faults, ..Self::new(self.max_bytes, ownership) };
         let old = std::mem::replace(self, new);
         for (index, mut operation) in old.operations.into_iter().enumerate() {
             if operation.outcome != Outcome::Indeterminate || !operation.action.is_write() {
@@ -128,7 +134,7 @@ impl HistoryRecorder {
         let start = self.next_moment(now);
         self.open.insert(start.tick, self.operations.len());
         let outcome = Outcome::Indeterminate;
-        self.push(Operation { client, key: Some(key), action, outcome, start, end: start, line: 0 });
+        self.push(Operation { client, node: None, key: Some(key), action, outcome, start, end: start, line: 0 });
         Some(Ticket(start.tick))
     }
 
@@ -205,6 +211,7 @@ impl HistoryRecorder {
         let inexpressible_keys = inexpressible.into_iter().collect();
         RecordedHistory {
             operations,
+            faults: self.faults.clone(),
             omissions: Omissions { inexpressible_keys, shared_keys, is_full: self.is_full() },
         }
     }
@@ -238,13 +245,33 @@ impl HistoryRecorder {
             operation.end = Moment { tick: last.tick + operation.start.tick, ..last };
         }
         let mut ticks: Vec<u64> = operations.iter().flat_map(|it| [it.start.tick, it.end.tick]).collect();
+        // The start and the end of a fault take a line too.
+        ticks.extend(self.faults.iter().flat_map(|it| [Some(it.from), it.to]).flatten().map(|moment| moment.tick));
         ticks.sort_unstable();
         for operation in operations {
             operation.line = ticks.partition_point(|tick| *tick <= operation.start.tick);
         }
     }
 
-    fn is_full(&self) -> bool {
+    /// Records the node that a request was sent to. Call it before [`HistoryRecorder::end`].
+    pub fn note_node(&mut self, ticket: Option<Ticket>, node: &str) {
+        if let Some(index) = ticket.and_then(|Ticket(tick)| self.open.get(&tick)) {
+            self.operations[*index].node = Some(self.nodes.share(node));
+        }
+    }
+
+    /// Records that exactly these `faults` are on from `now`.
+    pub fn note_faults(&mut self, faults: Vec<String>, now: Time) {
+        let last = self.last;
+        let moment = self.next_moment(now);
+        // Requests without an answer end at the last moment. A command that changes nothing must not prolong them.
+        if self.is_full() || !HistoryFault::update(&mut self.faults, moment, faults) {
+            self.last = last;
+        }
+    }
+
+    /// Returns true if nothing more is recorded.
+    pub fn is_full(&self) -> bool {
         self.bytes >= self.max_bytes
     }
 

@@ -7,7 +7,7 @@ use crate::types::{Time, Value, parse_integer};
 /// Returns an operation whose ticks are also its microseconds.
 pub fn operation(action: Action, outcome: Outcome, start: u64, end: u64) -> Operation {
     let moment = |tick| Moment { tick, time: Some(Time(tick)) };
-    Operation { client: 0, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
+    Operation { client: 0, node: None, key: None, action, outcome, start: moment(start), end: moment(end), line: 0 }
 }
 
 /// The value 0 stands for none.

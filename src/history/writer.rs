@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{Action, Moment, Operation, Outcome};
+use super::{Action, Moment, Operation, Outcome, RecordedHistory, START_FAULT, STOP_FAULT};
 use crate::types::{Value, escape};
 
 /// The notation of a history's file.
@@ -12,12 +12,31 @@ pub enum HistoryFormat {
     JsonLines,
 }
 
-/// Returns the text of a history whose moments all have their own ticks.
-pub fn write(operations: &[Operation], format: HistoryFormat) -> String {
-    let mut events: Vec<(Moment, &Operation)> =
-        operations.iter().flat_map(|it| [(it.start, it), (it.end, it)]).collect();
-    events.sort_unstable_by_key(|(moment, _)| *moment);
-    events.into_iter().map(|(moment, operation)| event(moment, operation, format)).collect()
+/// Returns the text of a history in which no two moments of operations have the same tick.
+pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
+    let mut events = Vec::new();
+    for operation in &history.operations {
+        events.extend([operation.start, operation.end].map(|moment| (moment, Subject::Operation(operation))));
+    }
+    for fault in &history.faults {
+        events.push((fault.from, Subject::Fault(START_FAULT, &fault.fault)));
+        events.extend(fault.to.map(|moment| (moment, Subject::Fault(STOP_FAULT, &fault.fault))));
+    }
+    // The sort is stable, so a fault that replaces another begins after the end of that one.
+    events.sort_by_key(|(moment, _)| *moment);
+
+    let line = |(moment, subject)| match subject {
+        Subject::Operation(operation) => event(moment, operation, format),
+        Subject::Fault(function, name) => nemesis_event(moment, function, name, format),
+    };
+    events.into_iter().map(line).collect()
+}
+
+/// The thing that begins or ends on a line.
+enum Subject<'a> {
+    Operation(&'a Operation),
+    /// The field `f`, and the name of the fault.
+    Fault(&'static str, &'a str),
 }
 
 fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String {
@@ -39,16 +58,37 @@ fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String
     };
 
     let (process, key) = (operation.client, text(&operation.key));
-    let time = moment.time.map_or_else(|| text(&None), |time| (u128::from(time.0) * 1_000).to_string());
+    let time = nanoseconds(moment, format);
+    let node = operation.node.as_ref().map(|node| literal(Some(node.as_bytes()), format));
     match format {
         HistoryFormat::Edn => {
-            format!("{{:process {process}, :type :{kind}, :f :{function}, :key {key}, :value {value}, :time {time}}}\n")
+            let what = format!(":process {process}, :type :{kind}, :f :{function}");
+            let node = node.map_or(String::new(), |node| format!(", :node {node}"));
+            format!("{{{what}, :key {key}, :value {value}, :time {time}{node}}}\n")
         }
         HistoryFormat::JsonLines => {
             let what = format!(r#""process":{process},"type":"{kind}","f":"{function}""#);
-            format!("{{{what},\"key\":{key},\"value\":{value},\"time\":{time}}}\n")
+            let node = node.map_or(String::new(), |node| format!(",\"node\":{node}"));
+            format!("{{{what},\"key\":{key},\"value\":{value},\"time\":{time}{node}}}\n")
         }
     }
+}
+
+fn nemesis_event(moment: Moment, function: &str, name: &str, format: HistoryFormat) -> String {
+    let (name, time) = (literal(Some(name.as_bytes()), format), nanoseconds(moment, format));
+    match format {
+        HistoryFormat::Edn => {
+            format!("{{:process :nemesis, :type :info, :f :{function}, :value {name}, :time {time}}}\n")
+        }
+        HistoryFormat::JsonLines => {
+            let what = format!(r#""process":"nemesis","type":"info","f":"{function}""#);
+            format!("{{{what},\"value\":{name},\"time\":{time}}}\n")
+        }
+    }
+}
+
+fn nanoseconds(moment: Moment, format: HistoryFormat) -> String {
+    moment.time.map_or_else(|| literal(None, format), |time| (u128::from(time.0) * 1_000).to_string())
 }
 
 /// Returns a string literal. Bytes that are not printable text are quoted as at the prompt first.

@@ -55,7 +55,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<Verdict, CommandE
     let lines = text.lines().count();
     let operations = history::read(&text, &mut |line| report(line, lines));
     let operations =
-        operations.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?;
+        operations.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?.operations;
     drop(text);
 
     Ok(history::judge(&operations, &mut |judged| report(judged, operations.len())))

@@ -20,7 +20,8 @@ pub(super) fn execute(
     command: Command,
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
-    cluster.note_faults(matches!(command, Command::AddNode { .. } | Command::RemoveNode { .. }));
+    // A node may have ended by itself since the last command.
+    cluster.note_faults(false);
     let answer = answer(cluster, name, command, output);
     cluster.note_faults(false);
     match answer {

@@ -97,7 +97,7 @@ impl SaveTarget {
             _ => HistoryFormat::JsonLines,
         };
         let hint = format!("kvsim check {} judges it", escape::word(self.path.as_os_str().as_encoded_bytes()));
-        self.write_text(&history::write(&recorded.operations, format), &hint, notes)
+        self.write_text(&history::write(recorded, format), &hint, notes)
     }
 
     /// Saves the verdict that `command` gives as a page.

@@ -198,7 +198,16 @@ fn wrong_order(requests: &[(&HotRequest, &Ending)]) -> Option<(Time, String, Str
             (action, Ending::Done(end, _)) => (action, Outcome::Done, *end),
             (action, Ending::Indeterminate) => (action, Outcome::Indeterminate, request.start),
         };
-        Some(Operation { client, key: None, action, outcome, start: moment(request.start), end: moment(end), line: 1 })
+        Some(Operation {
+            client,
+            node: None,
+            key: None,
+            action,
+            outcome,
+            start: moment(request.start),
+            end: moment(end),
+            line: 1,
+        })
     };
     let operations: Vec<Operation> = (0..).zip(requests).filter_map(operation).collect();
 

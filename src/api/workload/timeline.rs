@@ -85,33 +85,57 @@ fn with_latencies(interval: LoadInterval, successes: &OpStats) -> LoadInterval {
 #[derive(Debug)]
 pub(crate) struct FaultLog {
     started: Time,
-    /// A fault that is still on ends at [`Time::NEVER`].
-    spans: Vec<FaultSpan>,
+    periods: Vec<FaultPeriod<Time>>,
 }
 
 impl FaultLog {
     /// Returns an empty log for a run that has `started` at this time of the driver's clock.
     pub fn new(started: Time) -> FaultLog {
-        FaultLog { started, spans: Vec::new() }
+        FaultLog { started, periods: Vec::new() }
     }
 
     /// Notes the faults that are on from `now`, a time of the driver's clock.
-    pub fn update(&mut self, now: Time, mut faults: Vec<String>) {
-        let now = now.since(self.started);
-        for span in self.spans.iter_mut().filter(|span| span.to == Time::NEVER) {
-            match faults.iter().position(|fault| *fault == span.fault) {
-                Some(index) => drop(faults.remove(index)),
-                None => span.to = now,
-            }
-        }
-        let room = MAX_SPANS.saturating_sub(self.spans.len());
-        self.spans.extend(faults.into_iter().take(room).map(|fault| FaultSpan { fault, from: now, to: Time::NEVER }));
+    pub fn update(&mut self, now: Time, faults: Vec<String>) {
+        FaultPeriod::update(&mut self.periods, now.since(self.started), faults);
     }
 
     /// Returns the spans, cut off at the time `end` of the run.
     pub fn until(&self, end: Time) -> Vec<FaultSpan> {
-        let cut = self.spans.iter().map(|span| FaultSpan { to: span.to.min(end), ..span.clone() });
+        let cut = self.periods.iter().map(|period| FaultSpan {
+            fault: period.fault.clone(),
+            from: period.from,
+            to: period.to.unwrap_or(end).min(end),
+        });
         cut.filter(|span| span.from < span.to).collect()
+    }
+}
+
+/// A fault from its start to its end. `T` is a time, or a moment of a history.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FaultPeriod<T> {
+    /// The fault, such as `slow node1 10x`, `node2 down` or `ring change`.
+    pub fault: String,
+    pub from: T,
+    /// `None` while the fault is on.
+    pub to: Option<T>,
+}
+
+impl<T: Copy> FaultPeriod<T> {
+    /// Ends and begins `periods`, so that exactly `faults` are on from `now`. Returns true if that has changed any.
+    pub(crate) fn update(periods: &mut Vec<Self>, now: T, mut faults: Vec<String>) -> bool {
+        let mut has_ended_one = false;
+        for period in periods.iter_mut().filter(|period| period.to.is_none()) {
+            if let Some(index) = faults.iter().position(|fault| *fault == period.fault) {
+                faults.remove(index);
+            } else {
+                period.to = Some(now);
+                has_ended_one = true;
+            }
+        }
+        faults.truncate(MAX_SPANS.saturating_sub(periods.len()));
+        let begins_one = !faults.is_empty();
+        periods.extend(faults.into_iter().map(|fault| FaultPeriod { fault, from: now, to: None }));
+        has_ended_one || begins_one
     }
 }
 

@@ -256,7 +256,7 @@ mod tests {
         let done = |function, value| event(0, "invoke", function, value) + &event(0, "ok", function, value);
         let unanswered = String::from_iter((1..=14).map(|client| event(client, "invoke", "write", 1)));
         let file = [done("write", 7), unanswered, done("read", 1), done("read", 7)].concat();
-        let verdict = history::judge(&history::read(&file, &mut |_| ()).unwrap(), &mut |_| ());
+        let verdict = history::judge(&history::read(&file, &mut |_| ()).unwrap().operations, &mut |_| ());
 
         let mut out = TextWriter::new(TextStyle { terminal: true, color: false, width: 40 });
         text(&mut out, &verdict, false);

@@ -84,6 +84,7 @@ impl ValkeyClient {
         let (mut node, routed) = self.route(request)?;
         let mut is_asking = false;
         for _ in 0..MAX_REDIRECTIONS {
+            request.note_node(&node);
             match self.with(&node, |connection| attempt(connection, &access, request, routed.needed, is_asking))? {
                 Attempt::Done(answer) => return Ok(Answer { replicas: routed.replicas, ..answer }),
                 Attempt::Redirected { to, is_temporary } => {

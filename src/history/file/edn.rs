@@ -1,8 +1,12 @@
 //! Reads events in EDN, the notation of Clojure: maps one after the other, or all in one vector or list.
+//!
+//! Jepsen prints whatever Clojure can hold, such as exceptions and Java objects, and no parser of EDN reads all of that.
+//! So an event is first cut into its fields by brackets and quotes alone. Only the fields that matter are parsed.
 
 use clojure_reader::edn::{self, Edn};
-use clojure_reader::error::{Code, Error};
+use clojure_reader::error::Code;
 
+use super::cursor::{Cursor, NOT_CLOSED, TEXT_FOLLOWS};
 use super::{Datum, Event, MalformedHistory};
 
 /// Passes each event to `on_event`.
@@ -12,97 +16,152 @@ pub(super) fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {
-    let mut cursor = Cursor { rest: text, line: 1 };
-    cursor.skip_blanks();
+    let mut cursor = Cursor::new(text);
+    cursor.advance_to(next_form(cursor.rest));
     let closer =
         [('[', ']'), ('(', ')')].into_iter().find(|(opener, _)| cursor.take(*opener)).map(|(_, closer)| closer);
 
-    while !cursor.rest.is_empty() {
+    loop {
+        cursor.advance_to(next_form(cursor.rest));
+        if cursor.rest.is_empty() {
+            return if closer.is_some() { Err(cursor.error(NOT_CLOSED)) } else { Ok(()) };
+        }
         if closer.is_some_and(|closer| cursor.take(closer)) {
-            return if cursor.rest.is_empty() { Ok(()) } else { Err(cursor.error("text follows the list of events")) };
+            cursor.advance_to(next_form(cursor.rest));
+            return if cursor.rest.is_empty() { Ok(()) } else { Err(cursor.error(TEXT_FOLLOWS)) };
         }
-        let (form, rest) = edn::read(cursor.rest).map_err(|error| cursor.syntax_error(&error))?;
-        on_event(event(&form, cursor.line).map_err(|problem| cursor.error(problem))?)?;
+        // An error names the line on which the event begins: a missing bracket or quote is noticed only much later.
+        let (event, rest) = event(cursor.rest, cursor.line).map_err(|problem| cursor.error(problem))?;
+        on_event(event)?;
         cursor.advance_to(rest);
-        cursor.skip_blanks();
-    }
-
-    // A file that was cut off lacks operations, so a verdict on it could be wrong.
-    if closer.is_some() { Err(cursor.error("the list of events is not closed")) } else { Ok(()) }
-}
-
-/// The text that is not read yet, and the line on which it begins.
-struct Cursor<'a> {
-    rest: &'a str,
-    line: usize,
-}
-
-impl<'a> Cursor<'a> {
-    fn advance_to(&mut self, rest: &'a str) {
-        let passed = &self.rest.as_bytes()[..self.rest.len() - rest.len()];
-        self.line += passed.iter().filter(|byte| **byte == b'\n').count();
-        self.rest = rest;
-    }
-
-    /// Skips white space, commas and comments.
-    fn skip_blanks(&mut self) {
-        loop {
-            self.advance_to(self.rest.trim_start_matches(|c: char| c.is_whitespace() || c == ','));
-            if !self.rest.starts_with(';') {
-                return;
-            }
-            self.advance_to(self.rest.trim_start_matches(|c| c != '\n'));
-        }
-    }
-
-    /// Skips `bracket` and the blanks after it. Returns false if it is not next.
-    fn take(&mut self, bracket: char) -> bool {
-        let Some(rest) = self.rest.strip_prefix(bracket) else { return false };
-        self.advance_to(rest);
-        self.skip_blanks();
-        true
-    }
-
-    fn error(&self, problem: &str) -> MalformedHistory {
-        MalformedHistory { line: self.line, problem: problem.to_owned() }
-    }
-
-    /// Names the line on which the event begins: a missing bracket or quote is noticed only much later.
-    fn syntax_error(&self, error: &Error) -> MalformedHistory {
-        let why = match error.code {
-            Code::UnexpectedEOF | Code::UnmatchedDelimiter(_) => "it is incomplete, or has unknown syntax",
-            Code::HashMapDuplicateKey => "a map has a key twice",
-            Code::InvalidEscape => "a string has an unknown escape",
-            Code::InvalidNumber | Code::InvalidRadix(_) => "a number is invalid, or has more than 64 bits",
-            _ => "it has an unexpected word",
-        };
-        self.error(&format!("cannot read the EDN event that begins here: {why}"))
     }
 }
 
-/// Converts a map, or returns what is wrong with it. Newer versions of Jepsen put a tag before it.
-fn event(form: &Edn, line: usize) -> Result<Event, &'static str> {
-    let form = if let Edn::Tagged(_, inner) = form { inner } else { form };
-    let Edn::Map(fields) = form else { return Err("expected a map, such as {:process 0, ..}") };
+/// Reads the map at the start of `text`, and returns it with the text after it.
+fn event(text: &str, line: usize) -> Result<(Event, &str), &'static str> {
+    // Newer versions of Jepsen put a tag before it.
+    let tag = text.strip_prefix('#').filter(|tag| tag.starts_with(char::is_alphabetic));
+    let map = tag.map_or(text, |tag| next_form(after_word(tag)));
+    let mut rest = map.strip_prefix('{').ok_or("expected a map, such as {:process 0, ..}")?;
 
     let mut event = Event { line, ..Event::default() };
-    for (name, value) in fields {
-        let Edn::Key(name) = name else { continue };
-        let field = match &**name {
-            "process" => &mut event.process,
-            "type" => &mut event.kind,
-            "f" => &mut event.function,
-            "key" => &mut event.key,
-            "value" => &mut event.value,
-            "time" => &mut event.time,
+    loop {
+        rest = next_form(rest);
+        if let Some(rest) = rest.strip_prefix('}') {
+            return Ok((event, rest));
+        }
+        let name = take_form(&mut rest)?;
+        let content = take_form(&mut rest)?;
+        let field = match name {
+            ":process" => &mut event.process,
+            ":type" => &mut event.kind,
+            ":f" => &mut event.function,
+            ":key" => &mut event.key,
+            ":value" => &mut event.value,
+            ":time" => &mut event.time,
+            ":node" => &mut event.node,
             _ => continue,
         };
-        if !is_shallow(value, MAX_LEVELS) {
-            return Err("a field is nested too deeply");
-        }
-        *field = datum(value);
+        *field = if *field == Datum::Missing { parse(content) } else { Datum::Unreadable("it is repeated") };
     }
-    Ok(event)
+}
+
+/// Removes the next form from `text`, and returns it.
+fn take_form<'a>(text: &mut &'a str) -> Result<&'a str, &'static str> {
+    let start = next_form(text);
+    *text = after_form(start)
+        .ok_or("cannot read the EDN event that begins here: it is incomplete, or has unknown syntax")?;
+    Ok(&start[..start.len() - text.len()])
+}
+
+/// Skips blanks, and the forms that `#_` discards.
+fn next_form(text: &str) -> &str {
+    let mut text = after_blanks(text);
+    while let Some(rest) = text.strip_prefix("#_").and_then(after_form) {
+        text = after_blanks(rest);
+    }
+    text
+}
+
+/// Skips one form, without recursion. Returns `None` if the text ends first, or if its brackets do not match.
+fn after_form(mut text: &str) -> Option<&str> {
+    let mut closers = Vec::new();
+    // The forms that are still to be skipped outside all brackets.
+    let mut missing = 1_usize;
+    while missing > 0 {
+        text = after_blanks(text);
+        let (rest, ends_form) = match text.as_bytes() {
+            [] => return None,
+            [opener @ (b'(' | b'[' | b'{'), ..] => {
+                closers.push(match opener {
+                    b'(' => b')',
+                    b'[' => b']',
+                    _ => b'}',
+                });
+                (&text[1..], false)
+            }
+            [closer @ (b')' | b']' | b'}'), ..] => (closers.pop_if(|last| last == closer).map(|_| &text[1..])?, true),
+            [b'"', ..] => (after_string(&text[1..])?, true),
+            // A character, which may be a bracket or a quote.
+            [b'\\', ..] => (after_word(text[1..].strip_prefix(|_| true)?), true),
+            [b'#', b'_', ..] => {
+                missing += usize::from(closers.is_empty());
+                (&text[2..], false)
+            }
+            // Clojure before 1.7 printed an object as `#<Class text>`.
+            [b'#', b'<', ..] => (text.split_once('>')?.1, true),
+            // `##Inf`, and a var such as `#'jepsen.core/run!`.
+            [b'#', b'#' | b'\'', ..] => (after_word(text), true),
+            // A tag, or the sign before a set or a regular expression, belongs to the form that follows.
+            [b'#', ..] => (after_word(text), false),
+            _ => (after_word(text), true),
+        };
+        missing -= usize::from(ends_form && closers.is_empty());
+        text = rest;
+    }
+    Some(text)
+}
+
+/// Skips white space, commas and comments.
+fn after_blanks(mut text: &str) -> &str {
+    loop {
+        text = text.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
+        if !text.starts_with(';') {
+            return text;
+        }
+        text = text.trim_start_matches(|c| c != '\n');
+    }
+}
+
+fn after_word(text: &str) -> &str {
+    text.trim_start_matches(|c: char| {
+        !(c.is_whitespace() || matches!(c, ',' | ';' | '"' | '(' | ')' | '[' | ']' | '{' | '}'))
+    })
+}
+
+/// Skips the content of a string, and its closing quote.
+fn after_string(text: &str) -> Option<&str> {
+    let mut is_escaped = false;
+    let end = text.bytes().position(|byte| {
+        let is_end = byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        is_end
+    })?;
+    Some(&text[end + 1..])
+}
+
+/// Parses the content of a field.
+fn parse(text: &str) -> Datum {
+    match edn::read(text).map_err(|error| error.code) {
+        Ok((form, _)) if !is_shallow(&form, MAX_LEVELS) => Datum::Unreadable("it is nested too deeply"),
+        Ok((form, "")) => datum(&form),
+        Err(Code::HashMapDuplicateKey) => Datum::Unreadable("a map has a key twice"),
+        Err(Code::InvalidEscape) => Datum::Unreadable("a string has an unknown escape"),
+        Err(Code::InvalidNumber | Code::InvalidRadix(_)) => {
+            Datum::Unreadable("a number is invalid, or has more than 64 bits")
+        }
+        _ => Datum::Unreadable("it has unknown syntax"),
+    }
 }
 
 fn datum(form: &Edn) -> Datum {

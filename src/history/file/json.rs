@@ -1,9 +1,11 @@
-//! Reads events in JSON Lines: one object on each line.
+//! Reads events in JSON: one object on each line, or all in one array.
 
 use rayon::prelude::*;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value as Json;
 
+use super::cursor::{Cursor, NOT_CLOSED, TEXT_FOLLOWS};
 use super::{Datum, Event, MalformedHistory};
 
 /// Passes each event to `on_event`. Empty lines are skipped.
@@ -11,34 +13,79 @@ pub(super) fn read(
     text: &str,
     on_event: &mut dyn FnMut(Event) -> Result<(), MalformedHistory>,
 ) -> Result<(), MalformedHistory> {
-    let lines: Vec<(usize, &str)> = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty()).collect();
+    let objects = if text.trim_start().starts_with('[') { items(text)? } else { lines(text) };
     // Parsing takes longer than judging, so all cores do it.
-    for batch in lines.chunks(BATCH_LINES) {
-        let events: Vec<_> = batch.par_iter().map(|(line, text)| event(*line, text)).collect();
+    for batch in objects.chunks(BATCH_EVENTS) {
+        let events: Vec<_> = batch.par_iter().map(event).collect();
         events.into_iter().try_for_each(|event| on_event(event?))?;
     }
     Ok(())
 }
 
-fn event(line: usize, text: &str) -> Result<Event, MalformedHistory> {
-    let malformed = |problem: String| MalformedHistory { line, problem };
-    match text.trim_start().chars().next() {
-        Some('{') => {}
-        Some('[') => return Err(malformed("expected one JSON object on each line, not an array".to_owned())),
-        _ => return Err(malformed("expected one JSON object on each line".to_owned())),
-    }
-    let Fields { process, kind, f, key, value, time } = serde_json::from_str(text).map_err(|error| {
-        let problem = if error.is_data() { "a field is repeated" } else { "invalid JSON" };
-        malformed(format!("{problem} at column {}", error.column()))
-    })?;
-    if key.is_rounded || value.is_rounded {
-        return Err(malformed("a number has more than 64 bits, so it must be written as a string".to_owned()));
-    }
-    let (process, kind, function) = (process.datum, kind.datum, f.datum);
-    Ok(Event { line, process, kind, function, key: key.datum, value: value.datum, time: time.datum })
+fn lines(text: &str) -> Vec<Cursor<'_>> {
+    let lines = (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty());
+    lines.map(|(line, rest)| Cursor { rest, line, column: 0 }).collect()
 }
 
-/// The fields of a line that matter.
+/// Cuts an array into its items, so that each has its line, and a long history needs no tree in memory.
+fn items(text: &str) -> Result<Vec<Cursor<'_>>, MalformedHistory> {
+    let mut cursor = Cursor::new(text);
+    let mut items = Vec::new();
+    let mut separator = '[';
+    cursor.advance_to(text.trim_start());
+    while cursor.take(separator) {
+        separator = ',';
+        cursor.advance_to(cursor.rest.trim_start());
+        let start = cursor;
+        let mut parser = serde_json::Deserializer::from_str(cursor.rest).into_iter::<IgnoredAny>();
+        match parser.next() {
+            Some(Ok(_)) => items.push(Cursor { rest: cursor.advance(parser.byte_offset()), ..start }),
+            Some(Err(error)) if !error.is_eof() => return Err(invalid(&start, &error)),
+            _ => return Err(start.error(NOT_CLOSED)),
+        }
+        cursor.advance_to(cursor.rest.trim_start());
+    }
+
+    if !cursor.take(']') {
+        let no_comma = format!("expected a comma at column {}", cursor.column + 1);
+        return Err(cursor.error(if cursor.rest.is_empty() { NOT_CLOSED } else { &no_comma }));
+    }
+    cursor.advance_to(cursor.rest.trim_start());
+    if cursor.rest.is_empty() { Ok(items) } else { Err(cursor.error(TEXT_FOLLOWS)) }
+}
+
+fn event(object: &Cursor) -> Result<Event, MalformedHistory> {
+    if !object.rest.trim_start().starts_with('{') {
+        return Err(object.error(r#"expected an object, such as {"process": 0, ..}"#));
+    }
+    let line = object.line;
+    let error = match serde_json::from_str(object.rest) {
+        Ok(Fields { process, kind, f, key, value, time, node }) => {
+            let [process, kind, function, key, value, time, node] =
+                [process, kind, f, key, value, time, node].map(|it| it.0);
+            return Ok(Event { line, process, kind, function, key, value, time, node });
+        }
+        Err(error) => error,
+    };
+
+    // The parser can skip numbers and nestings that it cannot read, and a fault needs no value.
+    match serde_json::from_str(object.rest) {
+        Ok(FaultFields { process, f, time }) if process.0.is_nemesis() => {
+            Ok(Event { line, process: process.0, function: f.0, time: time.0, ..Event::default() })
+        }
+        _ => Err(invalid(object, &error)),
+    }
+}
+
+/// Places an error in the file. The parser counts from the `start` of the text that it was given.
+fn invalid(start: &Cursor, error: &serde_json::Error) -> MalformedHistory {
+    let problem = if error.is_data() { "a field is repeated" } else { "invalid JSON" };
+    let later_lines = error.line().saturating_sub(1);
+    let column = error.column() + if later_lines == 0 { start.column } else { 0 };
+    MalformedHistory { line: start.line + later_lines, problem: format!("{problem} at column {column}") }
+}
+
+/// The fields of an event that matter.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct Fields {
@@ -49,19 +96,29 @@ struct Fields {
     key: Field,
     value: Field,
     time: Field,
+    node: Field,
+}
+
+/// The fields that are enough for an event of the nemesis.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct FaultFields {
+    process: Field,
+    f: Field,
+    time: Field,
 }
 
 /// The default stands for a missing field.
 #[derive(Deserialize, Default)]
 #[serde(from = "Json")]
-struct Field {
-    datum: Datum,
-    is_rounded: bool,
-}
+struct Field(Datum);
 
 impl From<Json> for Field {
     fn from(json: Json) -> Field {
-        Field { is_rounded: has_rounded_number(&json), datum: datum(json) }
+        if has_rounded_number(&json) {
+            return Field(Datum::Unreadable("a number has more than 64 bits, so it must be written as a string"));
+        }
+        Field(datum(json))
     }
 }
 
@@ -90,4 +147,4 @@ fn datum(json: Json) -> Datum {
     }
 }
 
-const BATCH_LINES: usize = 10_000;
+const BATCH_EVENTS: usize = 10_000;

@@ -4,7 +4,7 @@ use super::*;
 use crate::history::judge;
 
 fn operations(text: &str) -> Vec<Operation> {
-    read(text, &mut |_| ()).unwrap()
+    read(text, &mut |_| ()).unwrap().operations
 }
 
 fn value(text: &str) -> Option<Value> {
@@ -31,11 +31,15 @@ const JSON: &str = r#"{"process": 0, "type": "invoke", "f": "write", "key": "a",
 {"process": 1, "type": "invoke", "f": "delete", "key": "b", "time": 7000}
 "#;
 
+fn json_array() -> String {
+    format!("[{}]", JSON.trim_end().replace('\n', ",\n"))
+}
+
 #[test]
 fn events_become_operations() {
     let operation = |client, key, action, outcome, start, end, line| {
         let moment = |tick| Moment { tick, time: Some(Time(tick)) };
-        Operation { client, key: value(key), action, outcome, start: moment(start), end: moment(end), line }
+        Operation { client, node: None, key: value(key), action, outcome, start: moment(start), end: moment(end), line }
     };
     let expected = [
         operation(0, "a", Action::Write(value("1")), Outcome::Indeterminate, 1, 4, 1),
@@ -44,7 +48,7 @@ fn events_become_operations() {
         operation(1, "b", Action::Write(None), Outcome::Indeterminate, 7, 7, 8),
     ];
     let windows = format!("\u{feff}{}\r\n", JSON.replace('\n', "\r\n"));
-    for text in [EDN, &format!("[{EDN}]"), &format!("({EDN} ; a comment )\n)"), JSON, &windows] {
+    for text in [EDN, &format!("[{EDN}]"), &format!("({EDN} ; a comment )\n)"), JSON, &windows, &json_array()] {
         assert_eq!(operations(text), expected, "{text}");
     }
 }
@@ -102,7 +106,6 @@ fn errors_name_their_line() {
         "{:process 0 :type :invoke :f :read :value [1 nil]}\n{:process 0 :type :ok :f :read :value [2 1]}".to_owned(),
         r#"{"process": "ann", "type": "invoke", "f": "read"}"#.to_owned(),
         r#"{"process": 0, "type": "invoke", "f": "read", "time": 1.5}"#.to_owned(),
-        r#"[{"process": 0, "type": "invoke", "f": "read"}]"#.to_owned(),
         "\n{\"process\": 0,".to_owned(),
         r#"{"kind": "send"}"#.to_owned(),
         "{'process': 0}".to_owned(),
@@ -132,11 +135,10 @@ fn errors_name_their_line() {
     line 2: the field 'value' must be a pair of its key and a value, not '[2 1]'
     line 1: the field 'process' must be the number of a client, not 'ann'
     line 1: the field 'time' must be a whole number of nanoseconds, not '1.5'
-    line 1: expected one JSON object on each line, not an array
     line 2: invalid JSON at column 14
     line 1: the field 'process' is missing
     line 1: invalid JSON at column 2
-    line 1: a number has more than 64 bits, so it must be written as a string
+    line 1: cannot read the field 'value': a number has more than 64 bits, so it must be written as a string
     line 1: the field 'value' is missing
     line 2: the field 'value' is missing
     line 2: the field 'key' differs from that of line 1, where this operation began
@@ -150,25 +152,158 @@ fn errors_name_their_line() {
 fn deep_nesting_does_not_overflow_stack() {
     let deep = "[".repeat(100_000) + &"]".repeat(100_000);
     let edn = |field| read(&format!("{{:process 0 :type :invoke :f :read {field} {deep}}}"), &mut |_| ());
-    assert_eq!(edn(":value").unwrap_err().problem, "a field is nested too deeply");
+    assert_eq!(edn(":value").unwrap_err().problem, "cannot read the field 'value': it is nested too deeply");
     assert!(edn(":error").is_ok());
     assert!(read(&format!("{{\"value\": {deep}}}"), &mut |_| ()).is_err());
+}
+
+#[test]
+fn array_errors_name_their_place() {
+    let invoke = r#"{"process": 0, "type": "invoke", "f": "read"}"#;
+    let texts = [
+        format!("[\n{invoke},\n\n{invoke}\n]"),
+        format!("[{invoke},\n{{\n  \"process\": ?}}]"),
+        format!("[{invoke}, {{\"f\": 1, \"f\": 2}}]"),
+        format!("[{invoke}\n {invoke}]"),
+        format!("[{invoke},\n7]"),
+        format!("[{invoke},\n]"),
+        format!("[{invoke}]\n[{invoke}]"),
+    ];
+    let errors = texts.map(|text| read(&text, &mut |_| ()).unwrap_err().to_string());
+    insta::assert_snapshot!(errors.join("\n"), @r#"
+    line 4: process 0 begins an operation before that of line 2 has ended
+    line 3: invalid JSON at column 14
+    line 1: a field is repeated at column 60
+    line 2: expected a comma at column 2
+    line 2: expected an object, such as {"process": 0, ..}
+    line 2: invalid JSON at column 1
+    line 2: text follows the list of events
+    "#);
+}
+
+#[test]
+fn truncated_list_is_refused() {
+    for text in [json_array(), format!("[{EDN}]")] {
+        for length in 1..text.len() {
+            assert!(read(&text[..length], &mut |_| ()).is_err(), "{}", &text[..length]);
+        }
+    }
+}
+
+#[test]
+fn odd_edn_matters_only_where_needed() {
+    let deep = "[".repeat(1_000) + &"]".repeat(1_000);
+    let unreadable = ["-0.09M", "##Inf", "99999999999999999999N", r#""\u00e9 \"} \\""#, "{:a 1 :a 2}", &deep];
+    let others = [
+        "12N",
+        "-1/3",
+        r#"#inst "2020-01-01""#,
+        r#"#object[java.lang.Object 0x5e9f23b4 "java.lang.Object@5e9f23b4"]"#,
+        "#error {:via [{:at [clojure.core$eval invoke nil -1]}]}",
+        "#<Socket Socket[addr=n1/10.0.0.1]>",
+        "#{1 #{2}}",
+        r#"#"[\d\"}]+""#,
+        r#"[\} \" \\ \; \é \newline]"#,
+        r"\}",
+        "#:db{:id 1}",
+        "#'jepsen.core/run!",
+        "#_ #_ 1 2 3 #_ 4",
+        "[1 ; }\n]",
+    ];
+    for odd in unreadable.iter().chain(&others) {
+        let text = format!(
+            "{{:error {odd} :process 0 :type :invoke :f :write :value 1 :node {odd}}}
+             {{:value {odd} :time {odd} :process :nemesis :f :bump :clock-offsets {{\"n1\" {odd}}}}}
+             {{:process 0 :type :info :f :write :value {odd} :exception {odd}}}"
+        );
+        let history = read(&text, &mut |_| ()).unwrap_or_else(|error| panic!("{odd}: {error}"));
+        assert_eq!((history.operations[0].action.clone(), history.faults.len()), (Action::Write(value("1")), 1));
+    }
+    for odd in unreadable.iter().chain(&["1 :value 2"]) {
+        let error = read(&format!("{{:process 0 :type :invoke :f :write :value {odd}}}"), &mut |_| ()).unwrap_err();
+        assert!(error.problem.starts_with("cannot read the field 'value'"), "{odd}: {error}");
+    }
+}
+
+#[test]
+fn odd_json_matters_only_where_needed() {
+    let deep = "[".repeat(1_000) + &"]".repeat(1_000);
+    for odd in ["18446744073709551616", "1e999", r#""\ud800""#, &deep] {
+        let nemesis = format!(r#"{{"value": {odd}, "process": "nemesis", "f": "bump"}}"#);
+        let write =
+            |field| format!(r#"{{"process": 0, "type": "invoke", "f": "write", "value": 1, "{field}": {odd}}}"#);
+        for text in [format!("{nemesis}\n{}", write("error")), format!("[{nemesis}, {}]", write("error"))] {
+            let history = read(&text, &mut |_| ()).unwrap_or_else(|error| panic!("{odd}: {error}"));
+            assert_eq!((history.operations.len(), history.faults.len()), (1, 1));
+        }
+        assert!(read(&write("key"), &mut |_| ()).is_err(), "{odd}");
+    }
+}
+
+#[test]
+fn node_comes_from_either_event() {
+    let history = operations(
+        r#"{:process 0 :type :invoke :f :delete :node "n1"} {:process 0 :type :ok :f :delete}
+           {:process 0 :type :invoke :f :delete :node "n1"} {:process 0 :type :fail :f :delete :node :n2}
+           {:process 0 :type :invoke :f :delete}"#,
+    );
+    assert_eq!(Vec::from_iter(history.iter().map(|it| it.node.as_deref())), [Some("n1"), Some("n2"), None]);
+}
+
+/// Returns the faults of the nemesis's events, each of which is `F VALUE` and happens at the microsecond of its index.
+fn faults(events: &[&str]) -> Vec<String> {
+    let event = |(index, event): (usize, &&str)| {
+        format!("{{:process :nemesis :type :info :time {index}000 :f :{}}}", event.replacen(' ', " :value ", 1))
+    };
+    let history = read(&String::from_iter(events.iter().enumerate().map(event)), &mut |_| ()).unwrap();
+    let time = |moment: Moment| moment.time.unwrap().0.to_string();
+    history
+        .faults
+        .iter()
+        .map(|it| format!("{}..{} {}", time(it.from), it.to.map(time).unwrap_or_default(), it.fault))
+        .collect()
+}
+
+#[test]
+fn jepsen_events_become_faults() {
+    let classic = ["stop", "start nil", r#"start "cut n1""#, "stop nil", r#"stop "healed""#, "start", "start"];
+    assert_eq!(faults(&classic), ["1..4 fault cut n1", "5.. fault"]);
+
+    let combined = [
+        "start-partition :majority",
+        "start-partition [:isolated :n1]",
+        "kill :one",
+        "kill :one",
+        "stop-partition",
+        "stop-partition :network-healed",
+        "bump-clock -0.09M",
+        "start :all",
+        "start :all",
+        "pause",
+        "resume",
+    ];
+    let expected = ["0..5 partition majority [isolated n1]", "2..8 kill one", "6..6 bump-clock", "9..10 pause"];
+    assert_eq!(faults(&combined), expected);
+
+    assert_eq!(faults(&["isolate", "isolate", "kill", "kill", "recover", "recover"]), ["0..5 isolate", "2..5 kill"]);
+    // Nothing here restarts a node, so the test may have left that to the system.
+    assert_eq!(faults(&["kill"]), ["0..0 kill"]);
 }
 
 proptest! {
     #[test]
     fn edited_file_is_judged_or_refused(
-        is_json: bool,
+        text in prop::sample::select(vec![EDN.to_owned(), JSON.to_owned(), json_array()]),
         edits in prop::collection::vec((any::<prop::sample::Index>(), 0..4_usize, r#"[\[\]{}()#\\";:_/^' \n0-9a-zé.-]{0,3}"#), 1..4),
     ) {
-        let mut text: Vec<char> = if is_json { JSON } else { EDN }.chars().collect();
+        let mut text: Vec<char> = text.chars().collect();
         for (at, removed, inserted) in edits {
             let at = at.index(text.len() - removed);
             text.splice(at..at + removed, inserted.chars());
         }
         let text = String::from_iter(text);
         match read(&text, &mut |_| ()) {
-            Ok(history) => prop_assert!(judge(&history, &mut |_| ()).is_linearizable().is_some()),
+            Ok(history) => prop_assert!(judge(&history.operations, &mut |_| ()).is_linearizable().is_some()),
             Err(error) => prop_assert!((1..=text.split('\n').count()).contains(&error.line), "{error}"),
         }
     }

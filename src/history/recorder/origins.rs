@@ -46,6 +46,7 @@ impl Ownership {
         let moment = |tick| Moment { tick, time: Some(Time(0)) };
         let initial = (0..).zip(initial).map(|(nth, (key, value))| Operation {
             client: first_client + nth,
+            node: None,
             key: Some(key),
             action: Action::Initial(value),
             outcome: Outcome::Done,

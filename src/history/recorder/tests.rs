@@ -83,10 +83,10 @@ fn decision(name: &str, has_old_values: bool, steps: &str) -> Option<bool> {
     let history = recorder.history();
     for format in [HistoryFormat::Edn, HistoryFormat::JsonLines].into_iter().filter(|_| !history.operations.is_empty())
     {
-        let saved = read(&write(&history.operations, format), &mut |_| ()).unwrap();
+        let saved = read(&write(&history, format), &mut |_| ()).unwrap();
         // The proofs differ in their ticks.
         let figures = |verdict| Verdict { violations: Vec::new(), ..verdict };
-        assert_eq!(figures(judge(&saved, &mut |_| ())), figures(history.judge()), "{steps}");
+        assert_eq!(figures(judge(&saved.operations, &mut |_| ())), figures(history.judge()), "{steps}");
     }
     history.judge().is_linearizable()
 }
@@ -166,23 +166,53 @@ fn restart_keeps_writes_that_may_still_come() {
     assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
 }
 
+#[test]
+fn restart_keeps_only_faults_that_are_on() {
+    let mut recorder = unlimited();
+    recorder.note_faults(vec!["pause a".to_owned(), "pause b".to_owned()], Time(1));
+    recorder.note_faults(vec!["pause b".to_owned()], Time(2));
+    recorder.restart();
+    assert_eq!(Vec::from_iter(recorder.history().faults.into_iter().map(|it| it.fault)), ["pause b"]);
+}
+
+#[test]
+fn unchanged_faults_prolong_no_request() {
+    let mut recorder = unlimited();
+    record(&mut recorder, "a", &put(b"1"), &written());
+    recorder.begin(&key("a"), &put(b"2"), None, Time(2));
+    recorder.note_faults(Vec::new(), Time(9));
+    assert_eq!(recorder.history().operations[1].end.time, Some(Time(2)));
+}
+
 proptest! {
-    /// Each step begins a write or a delete, or ends one of those that are open.
+    /// Each step changes the faults, begins a write, or ends one of the requests that are open.
     #[test]
-    fn saved_history_reads_back(steps in prop::collection::vec((0..6_usize, prop::collection::vec(any::<u8>(), 0..3)), 1..30)) {
+    fn saved_history_reads_back(steps in prop::collection::vec((0..8_usize, prop::collection::vec(any::<u8>(), 0..3)), 1..30)) {
         let mut recorder = unlimited();
         let mut open = vec![recorder.begin(&key("a \"key\""), &KeyAction::Delete, None, Time(0))];
         for (now, (step, bytes)) in (1..).map(Time).zip(steps) {
             match [written(), timed_out(), Err(Error::NoNodes)].get(step) {
                 Some(answer) if !open.is_empty() => recorder.end(open.remove(bytes.len() % open.len()), answer.as_ref(), now),
-                _ => open.push(recorder.begin(&key("b"), &put(&bytes), None, now)),
+                _ if step >= 6 => {
+                    let down = BTreeSet::from_iter(bytes.iter().map(|byte| format!("node{} down", byte % 3)));
+                    recorder.note_faults(down.into_iter().collect(), now);
+                }
+                _ => {
+                    let ticket = recorder.begin(&key("b"), &put(&bytes), None, now);
+                    recorder.note_node(ticket, &format!("node{step}"));
+                    open.push(ticket);
+                }
             }
         }
 
-        let recorded = recorder.history().operations;
-        let facts = |it: &Operation| (it.client, it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
+        let history = recorder.history();
+        let recorded = &history.operations;
+        let facts =
+            |it: &Operation| (it.client, it.node.clone(), it.key.clone(), it.outcome, it.line, it.start.time, it.end.time);
+        let period = |it: &HistoryFault| (it.fault.clone(), it.from.time, it.to.map(|to| to.time));
         for format in [HistoryFormat::Edn, HistoryFormat::JsonLines] {
-            let back = read(&write(&recorded, format), &mut |_| ()).unwrap();
+            let RecordedHistory { operations: back, faults, .. } = read(&write(&history, format), &mut |_| ()).unwrap();
+            prop_assert_eq!(Vec::from_iter(faults.iter().map(period)), Vec::from_iter(history.faults.iter().map(period)));
             prop_assert_eq!(Vec::from_iter(back.iter().map(facts)), Vec::from_iter(recorded.iter().map(facts)));
             // Bytes that are no text are escaped, but different values stay different.
             for (one, other) in (0..back.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
