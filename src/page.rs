@@ -20,7 +20,7 @@ use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::command::Response;
 use crate::command::findings::{FigureTable, Findings};
 use crate::command::render::{Column, TextStyle, text};
-use crate::history::Verdict;
+use crate::history::{RecordedHistory, Verdict};
 use crate::types::escape;
 
 /// The data that a page starts with.
@@ -87,21 +87,27 @@ impl FindingsPage {
         }
     }
 
-    /// Shows the verdict on a history, with a picture of each proof.
-    pub fn of_verdict(command: &str, verdict: &Verdict, notes: &[String]) -> FindingsPage {
-        let (text, plots) = verdict_with_pictures(verdict, notes);
+    /// Shows the verdict on a history, with its timeline and a picture of each proof.
+    pub fn of_verdict(command: &str, history: &RecordedHistory, verdict: &Verdict, notes: &[String]) -> FindingsPage {
+        let (text, plots) = verdict_with_pictures(history, verdict, notes);
         let mut lines = text.lines().map(str::to_owned);
         let headline = lines.next().unwrap_or_default();
         FindingsPage { command: command.to_owned(), headline, tables: Vec::new(), plots, remarks: lines.collect() }
     }
 }
 
-/// Returns the text of a verdict without its diagrams, and these as pictures.
-pub fn verdict_with_pictures(verdict: &Verdict, notes: &[String]) -> (String, Vec<PlotImage>) {
+/// Returns the text of a verdict without its diagrams, and as pictures the timeline of the history and these diagrams.
+pub fn verdict_with_pictures(
+    history: &RecordedHistory,
+    verdict: &Verdict,
+    notes: &[String],
+) -> (String, Vec<PlotImage>) {
     let rest = Box::new(Verdict { violations: Vec::new(), ..verdict.clone() });
     let text =
         text::render(&Response::Judged { verdict: rest, is_own: true, notes: notes.to_vec() }, TextStyle::default());
-    (String::from_utf8_lossy(&text).into_owned(), verdict.violations.iter().map(svg::violation).collect())
+    let timeline = svg::timeline(history, &verdict.violations);
+    let pictures = timeline.into_iter().chain(verdict.violations.iter().map(svg::violation));
+    (String::from_utf8_lossy(&text).into_owned(), pictures.collect())
 }
 
 /// Returns the page with `data` inside.

@@ -10,6 +10,7 @@ mod cleanup;
 mod connect;
 mod dump;
 mod failover;
+mod timeline;
 mod verdicts;
 
 use std::io::{BufRead, BufReader, Write};

@@ -91,7 +91,7 @@ pub fn clock(time: Time) -> String {
 }
 
 /// Formats a point in virtual time as seconds with all their digits: `0.412999`.
-pub(super) fn precise_clock(time: Time) -> String {
+pub fn precise_clock(time: Time) -> String {
     format!("{}.{:06}", time.0 / 1_000_000, time.0 % 1_000_000)
 }
 

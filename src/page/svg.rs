@@ -1,8 +1,9 @@
-//! The ring, `explain`, proofs and plots as SVG, for slides and documents.
+//! The ring, `explain`, histories, proofs and plots as SVG, for slides and documents.
 
 mod history;
 mod plots;
 pub(super) mod ring;
+mod timeline;
 
 use crate::api::{Error, ErrorCode, Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::numbers::timespan;
@@ -11,6 +12,7 @@ use crate::types::{Time, escape};
 pub use history::violation;
 pub use plots::{findings, plot};
 pub use ring::file::{last_movement, ring};
+pub use timeline::timeline;
 
 /// Draws the messages of an `operation`, such as a put of the value `put`. Time runs downwards, one row for each moment.
 pub fn explanation(operation: &str, key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {

@@ -9,7 +9,7 @@ use super::save::SaveTarget;
 use super::spinner::ReleaseNote;
 use super::{OutputFormat, Printer, SessionStatus, ShellError};
 use crate::command::{CommandError, Milestone, Response, escape, files};
-use crate::history::{self, Verdict};
+use crate::history::{self, RecordedHistory, Verdict};
 use crate::types::Time;
 use crate::types::clock::time::MonotonicClock;
 
@@ -19,8 +19,8 @@ use crate::types::clock::time::MonotonicClock;
 pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> Result<SessionStatus, ShellError> {
     let target = save.map(SaveTarget::of_page).transpose()?;
     let mut output = Printer::standard(format, false);
-    let verdict = match read_and_judge(path, &mut output) {
-        Ok(verdict) => verdict,
+    let (history, verdict) = match read_and_judge(path, &mut output) {
+        Ok(judged) => judged,
         Err(error) => {
             output.failure(Some("check"), &error, None);
             return Ok(SessionStatus::WrongArguments);
@@ -29,7 +29,8 @@ pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> 
 
     let status = verdict.is_linearizable().map_or(SessionStatus::Undecided, SessionStatus::of);
     if let Some(target) = target {
-        output.answer_as_note(&target.write_verdict(&format!("kvsim check {}", escape::path(path)), &verdict, &[])?);
+        let command = format!("kvsim check {}", escape::path(path));
+        output.answer_as_note(&target.write_verdict(&command, &history, &verdict, &[])?);
     }
     match output.answer("check", &Response::Judged { verdict: Box::new(verdict), is_own: false, notes: Vec::new() }) {
         // A reader that goes away, such as `head`, is not an error.
@@ -38,7 +39,7 @@ pub fn check_history(path: &Path, format: OutputFormat, save: Option<&Path>) -> 
     }
 }
 
-fn read_and_judge(path: &Path, output: &mut Printer) -> Result<Verdict, CommandError> {
+fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory, Verdict), CommandError> {
     let name = escape::path(path);
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "nothing was checked", remedy);
     let _note = ReleaseNote::start();
@@ -53,12 +54,12 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<Verdict, CommandE
     let text = files::read_text_within(path, MAX_HISTORY_MIB);
     let text = text.map_err(|error| failure(error.to_string(), "check the name, the permissions and the content"))?;
     let lines = text.lines().count();
-    let operations = history::read(&text, &mut |line| report(line, lines));
-    let operations =
-        operations.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?.operations;
+    let history = history::read(&text, &mut |line| report(line, lines));
+    let history = history.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?;
     drop(text);
 
-    Ok(history::judge(&operations, &mut |judged| report(judged, operations.len())))
+    let verdict = history::judge(&history.operations, &mut |judged| report(judged, history.operations.len()));
+    Ok((history, verdict))
 }
 
 /// The limit of a history's file: about five million operations, which take some gigabytes of memory.

@@ -91,7 +91,7 @@ impl SaveTarget {
         let format = match &*extension(&self.path) {
             "html" => {
                 let verdict = recorded.judge();
-                return self.write_verdict(&format!("kvsim> check  # on {store}"), &verdict, &notes);
+                return self.write_verdict(&format!("kvsim> check  # on {store}"), recorded, &verdict, &notes);
             }
             "edn" => HistoryFormat::Edn,
             _ => HistoryFormat::JsonLines,
@@ -101,8 +101,14 @@ impl SaveTarget {
     }
 
     /// Saves the verdict that `command` gives as a page.
-    pub fn write_verdict(&self, command: &str, verdict: &Verdict, notes: &[String]) -> Result<Response, CommandError> {
-        let page = FindingsPage::of_verdict(command, verdict, notes);
+    pub fn write_verdict(
+        &self,
+        command: &str,
+        history: &RecordedHistory,
+        verdict: &Verdict,
+        notes: &[String],
+    ) -> Result<Response, CommandError> {
+        let page = FindingsPage::of_verdict(command, history, verdict, notes);
         self.write_text(&page::html(&PageData::Findings(&page)), OPEN_IT, vec![])
     }
 

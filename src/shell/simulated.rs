@@ -230,7 +230,7 @@ impl SimSession {
                 (text, plots.iter().map(svg::plot).collect())
             }
             Ok(Response::Judged { verdict, notes, .. }) => {
-                let (text, pictures) = page::verdict_with_pictures(verdict, notes);
+                let (text, pictures) = page::verdict_with_pictures(&self.cluster.history().history(), verdict, notes);
                 (text.into_bytes(), pictures)
             }
             Ok(response) => (text::render(response, style), Vec::new()),

@@ -2,8 +2,9 @@
 
 use super::{COLORS, DASHED, INK, Svg, short};
 use crate::api::recording::PlotImage;
+use crate::command::numbers::precise_clock;
 use crate::command::render::{ProofDiagram, operation_label};
-use crate::history::{Action, Outcome, Violation};
+use crate::history::{Action, Operation, Outcome, Violation};
 
 /// Draws a proof. Only the order of the moments is to scale.
 pub fn violation(violation: &Violation) -> PlotImage {
@@ -13,11 +14,11 @@ pub fn violation(violation: &Violation) -> PlotImage {
 
     let mut svg = Svg::new(RIGHT + 24.0, bottom + 30.0, &diagram.claim);
     svg.text((24.0, 32.0), "bold", &diagram.claim);
-    svg.text((LEFT, TOP - ROW), "dim", "time →");
+    svg.text((LEFT, TOP - 30.0), "dim", "time →");
     for (row, operation) in diagram.rows.iter().enumerate() {
         let y = TOP + ROW * row as f64;
-        svg.text((24.0, y), "dim", &format!("client {}", operation.client));
-        svg.text((110.0, y), "", &short(operation_label(operation).as_bytes(), 40));
+        svg.text((24.0, y), "", &short(operation_label(operation).as_bytes(), 50));
+        svg.text((24.0, y + 18.0), "dim", &circumstances(operation));
 
         let color = match (operation.outcome, &operation.action) {
             (Outcome::Failed, _) => INK,
@@ -38,8 +39,18 @@ pub fn violation(violation: &Violation) -> PlotImage {
     PlotImage { title: diagram.claim, svg: svg.finish().into() }
 }
 
+/// Returns a line such as `client 0 to node1 at 0.412999 s`.
+fn circumstances(operation: &Operation) -> String {
+    if matches!(operation.action, Action::Initial(_)) {
+        return "before the first request".to_owned();
+    }
+    let node = operation.node.as_ref().map_or(String::new(), |node| format!(" to {}", short(node.as_bytes(), 21)));
+    let time = operation.start.time.map_or(String::new(), |time| format!(" at {} s", precise_clock(time)));
+    format!("client {}{node}{time}", operation.client)
+}
+
 /// The edges of the bars, the middle of the first row, and the height of a row.
 const LEFT: f64 = 450.0;
 const RIGHT: f64 = 816.0;
 const TOP: f64 = 98.0;
-const ROW: f64 = 30.0;
+const ROW: f64 = 46.0;

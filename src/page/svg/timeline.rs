@@ -1,0 +1,280 @@
+//! A whole history on a time axis: the faults, the operations of the proofs, and the requests to each node.
+//!
+//! Requests are counted in a fixed number of columns, and the rows are limited. So the picture is small for any history.
+
+use std::collections::BTreeMap;
+
+use super::{COLORS, INK, Svg, short};
+use crate::api::recording::PlotImage;
+use crate::command::findings::Scale;
+use crate::command::numbers::{counted, grouped};
+use crate::command::render::{PlotLayout, ProofDiagram};
+use crate::history::{Action, HistoryFault, Moment, Operation, Outcome, RecordedHistory, Violation};
+use crate::types::Time;
+
+/// Draws a history, unless it is empty.
+pub fn timeline(history: &RecordedHistory, violations: &[Violation]) -> Option<PlotImage> {
+    let axis = TimeAxis::of(history)?;
+    let mut sheet = Sheet { body: Svg(String::new()), y: TOP };
+    for (name, faults) in fault_rows(&history.faults) {
+        sheet.fault(&name, &axis.spans(faults));
+    }
+    for violation in violations {
+        sheet.proof(violation, &axis);
+    }
+    let lanes = lanes(history, &axis);
+    let most_done = lanes.iter().flat_map(|lane| lane.done).max().unwrap_or(0);
+    for lane in &lanes {
+        sheet.lane(lane, most_done);
+    }
+    let bottom = sheet.y;
+    sheet.axis(&axis);
+    sheet.legend(most_done);
+
+    let title = if history.faults.is_empty() { "requests over time" } else { "faults and requests over time" };
+    let mut svg = Svg::new(RIGHT + LEFT, sheet.y, title);
+    svg.text((24.0, 32.0), "bold", title);
+    // The shade lies behind all rows, so that the eye can follow a fault down to the requests.
+    let shade = axis.spans(&history.faults).into_iter().map(|(from, to)| rectangle(from, to, TOP, bottom));
+    fill(&mut svg, SHADE, shade);
+    svg.add(sheet.body.0.trim_end());
+    Some(PlotImage { title: title.to_owned(), svg: svg.finish().into() })
+}
+
+/// Places moments by their time, or in a history without times by their order.
+struct TimeAxis {
+    has_times: bool,
+    /// The first and the last moment, in microseconds or in ticks.
+    ends: (u64, u64),
+    /// Their places in the picture.
+    edges: (f64, f64),
+    ticks: Vec<(f64, String)>,
+    label: String,
+}
+
+impl TimeAxis {
+    fn of(history: &RecordedHistory) -> Option<TimeAxis> {
+        let has_times = requests(history).next()?.start.time.is_some();
+        let of_faults = history.faults.iter().flat_map(|fault| [Some(fault.from), fault.to]).flatten();
+        let moments = requests(history).flat_map(|it| [it.start, it.end]).chain(of_faults);
+        let numbers = moments.filter_map(|moment| number(moment, has_times));
+        let first = numbers.clone().min()?;
+        let last = numbers.max()?.max(first + 1);
+
+        // Times since 1970 would give long labels that differ only in their last digits.
+        let seconds_before = if has_times && first / 1_000 > last - first { first / Time::SECOND.0 } else { 0 };
+        let (unit, label) = match (has_times, seconds_before) {
+            (false, _) => (1.0, "events of clients: the history has no times".to_owned()),
+            (true, 0) => (Time::SECOND.0 as f64, "seconds".to_owned()),
+            (true, _) => (Time::SECOND.0 as f64, format!("seconds after {} s", grouped(seconds_before))),
+        };
+        let shown = |number: u64| (number - seconds_before * Time::SECOND.0) as f64 / unit;
+        let whole = [(shown(first), shown(last), String::new())];
+        let layout = PlotLayout::new((Scale::Linear, Scale::Linear), &[], &whole, 8);
+        let x = |place: f64| LEFT + place * (RIGHT - LEFT);
+        let (left, right, _) = layout.bands.first()?;
+        let ticks = layout.x_ticks.iter().map(|(place, label)| (x(*place), label.clone())).collect();
+        Some(TimeAxis { has_times, ends: (first, last), edges: (x(*left), x(*right)), ticks, label })
+    }
+
+    /// Returns the place of a moment in the picture. An initial value, and a fault without a time, lie at the start.
+    fn x(&self, moment: Moment) -> f64 {
+        let (first, last) = self.ends;
+        let share =
+            number(moment, self.has_times).unwrap_or(first).saturating_sub(first) as f64 / (last - first) as f64;
+        self.edges.0 + share * (self.edges.1 - self.edges.0)
+    }
+
+    /// Returns the left and right edges of faults, from the left. Those that touch in the picture become one.
+    fn spans<'a>(&self, faults: impl IntoIterator<Item = &'a HistoryFault>) -> Vec<(f64, f64)> {
+        let edges = |fault: &HistoryFault| {
+            let from = self.x(fault.from);
+            (from, fault.to.map_or(self.edges.1, |to| self.x(to)).max(from + MIN_WIDTH))
+        };
+        let mut spans: Vec<(f64, f64)> = faults.into_iter().map(edges).collect();
+        spans.sort_by(|one, other| one.0.total_cmp(&other.0));
+        spans.dedup_by(|next, kept| {
+            let touches = next.0 <= kept.1;
+            if touches {
+                kept.1 = kept.1.max(next.1);
+            }
+            touches
+        });
+        spans
+    }
+}
+
+fn requests(history: &RecordedHistory) -> impl Iterator<Item = &Operation> + Clone {
+    history.operations.iter().filter(|operation| !matches!(operation.action, Action::Initial(_)))
+}
+
+fn number(moment: Moment, has_times: bool) -> Option<u64> {
+    if has_times { moment.time.map(|time| time.0) } else { Some(moment.tick) }
+}
+
+/// Returns the faults by name, in the order of their first starts. Those that find no room share the last row.
+fn fault_rows(faults: &[HistoryFault]) -> Vec<(String, Vec<&HistoryFault>)> {
+    let mut rows: Vec<(String, Vec<&HistoryFault>)> = Vec::new();
+    let mut others = Vec::new();
+    for fault in faults {
+        match rows.iter().position(|(name, _)| *name == fault.fault) {
+            Some(row) => rows[row].1.push(fault),
+            None if rows.len() < MAX_FAULT_ROWS => rows.push((fault.fault.clone(), vec![fault])),
+            None => others.push(fault),
+        }
+    }
+    if !others.is_empty() {
+        rows.push((counted(others.len() as u64, "other fault"), others));
+    }
+    rows
+}
+
+/// The requests to one node, counted by outcome and by the column in which they began.
+struct Lane {
+    name: String,
+    done: [u64; COLUMNS],
+    failed: [u64; COLUMNS],
+    indeterminate: [u64; COLUMNS],
+}
+
+/// Returns a lane for each node, and one for the requests that have none.
+fn lanes(history: &RecordedHistory, axis: &TimeAxis) -> Vec<Lane> {
+    let has_nodes = requests(history).any(|operation| operation.node.is_some());
+    // The length comes before the name, so that node10 follows node9.
+    let mut lanes: BTreeMap<(usize, &str), Lane> = BTreeMap::new();
+    for operation in requests(history) {
+        let key = match operation.node.as_deref() {
+            Some(node) if lanes.len() < MAX_LANES || lanes.contains_key(&(node.len(), node)) => (node.len(), node),
+            Some(_) => (usize::MAX - 1, "other nodes"),
+            None => (usize::MAX, if has_nodes { "no node" } else { "all requests" }),
+        };
+        let none = [0; COLUMNS];
+        let new = || Lane { name: short(key.1.as_bytes(), 30), done: none, failed: none, indeterminate: none };
+        let lane = lanes.entry(key).or_insert_with(new);
+        let counts = match operation.outcome {
+            Outcome::Done => &mut lane.done,
+            Outcome::Failed => &mut lane.failed,
+            Outcome::Indeterminate => &mut lane.indeterminate,
+        };
+        counts[(((axis.x(operation.start) - LEFT) / COLUMN_WIDTH) as usize).min(COLUMNS - 1)] += 1;
+    }
+    lanes.into_values().collect()
+}
+
+/// The rows of the picture, which grow downwards.
+struct Sheet {
+    body: Svg,
+    /// The top of the free space.
+    y: f64,
+}
+
+impl Sheet {
+    fn fault(&mut self, name: &str, spans: &[(f64, f64)]) {
+        self.caption(spans.first().map_or(LEFT, |span| span.0), &short(name.as_bytes(), 80));
+        let bars = spans.iter().map(|(from, to)| rectangle(*from, *to, self.y, self.y + 6.0));
+        fill(&mut self.body, INK, bars);
+        self.y += 10.0;
+    }
+
+    fn proof(&mut self, violation: &Violation, axis: &TimeAxis) {
+        let places: Vec<f64> = ProofDiagram::of(violation).rows.iter().map(|it| axis.x(it.start)).collect();
+        let key = violation.key.as_ref().map_or(String::new(), |key| format!(" for key {}", short(key, 40)));
+        self.caption(places.first().copied().unwrap_or(LEFT), &format!("operations of the proof{key}"));
+        for x in places {
+            self.body.dot((x, self.y + 6.0), 6.0, INK);
+        }
+        self.y += 16.0;
+    }
+
+    /// Draws bars for the requests that were done. The others are often too few for a bar to show, so they get marks.
+    fn lane(&mut self, lane: &Lane, most_done: u64) {
+        let [done, failed, indeterminate] =
+            [lane.done, lane.failed, lane.indeterminate].map(|counts| grouped(counts.iter().sum::<u64>()));
+        self.y += 6.0;
+        self.caption(LEFT, &format!("{}: {done} done, {failed} failed, {indeterminate} indeterminate", lane.name));
+
+        let base = self.y + BAR_HEIGHT;
+        let height = |count: u64| (BAR_HEIGHT * count as f64 / most_done as f64).max(MIN_WIDTH);
+        fill(&mut self.body, GRID, [rectangle(LEFT, RIGHT, base, base + 1.0)]);
+        self.columns(&lane.done, DONE, |count| (base - height(count), base));
+        self.columns(&lane.failed, FAILED, |_| (base + 2.0, base + 8.0));
+        self.columns(&lane.indeterminate, INDETERMINATE, |_| (base + 9.0, base + 15.0));
+        self.y = base + 15.0;
+    }
+
+    /// Fills each column that has requests, between the top and the bottom that `extent` gives for their number.
+    fn columns(&mut self, counts: &[u64], color: &str, extent: impl Fn(u64) -> (f64, f64)) {
+        let column = |(index, count): (usize, &u64)| {
+            let left = LEFT + COLUMN_WIDTH * index as f64;
+            let (top, bottom) = extent(*count);
+            rectangle(left, left + COLUMN_WIDTH, top, bottom)
+        };
+        fill(&mut self.body, color, counts.iter().enumerate().filter(|(_, count)| **count > 0).map(column));
+    }
+
+    fn axis(&mut self, axis: &TimeAxis) {
+        let y = self.y;
+        let marks = axis.ticks.iter().map(|(x, _)| rectangle(x - 0.5, x + 0.5, y, y + 6.0));
+        fill(&mut self.body, INK, marks.chain([rectangle(LEFT, RIGHT, y, y + 1.0)]));
+        for (x, label) in &axis.ticks {
+            self.body.text((*x, y + 18.0), "middle dim", label);
+        }
+        self.body.text((LEFT.midpoint(RIGHT), y + 40.0), "middle dim", &axis.label);
+        self.y += 56.0;
+    }
+
+    fn legend(&mut self, most_done: u64) {
+        let y = self.y + 12.0;
+        let done = format!("done (the highest bar: {})", grouped(most_done));
+        let entries =
+            [(0.0, DONE, &*done), (290.0, FAILED, "some failed"), (440.0, INDETERMINATE, "some indeterminate")];
+        for (indent, color, meaning) in entries {
+            let x = LEFT + indent;
+            fill(&mut self.body, color, [rectangle(x, x + 12.0, y - 6.0, y + 6.0)]);
+            self.body.text((x + 18.0, y), "dim", meaning);
+        }
+        self.body.text((LEFT, y + 24.0), "dim", "A request counts at its start. The times with a fault are shaded.");
+        self.y = y + 48.0;
+    }
+
+    /// Writes a row of text that begins at `x`, or further left if it would leave the picture.
+    fn caption(&mut self, x: f64, text: &str) {
+        // The viewer chooses the font, so the width is an estimate.
+        let width = 8.0 * text.chars().count() as f64;
+        self.body.text((x.min(RIGHT - width).max(LEFT), self.y + 11.0), "", text);
+        self.y += 22.0;
+    }
+}
+
+/// Returns the outline of a rectangle, as a part of a path.
+fn rectangle(left: f64, right: f64, top: f64, bottom: f64) -> String {
+    format!("M{left:.1} {top:.1}H{right:.1}V{bottom:.1}H{left:.1}z")
+}
+
+fn fill(svg: &mut Svg, color: &str, outlines: impl IntoIterator<Item = String>) {
+    let path = String::from_iter(outlines);
+    if !path.is_empty() {
+        svg.add(&format!(r#"<path d="{path}" fill="{color}"/>"#));
+    }
+}
+
+const LEFT: f64 = 36.0;
+const RIGHT: f64 = 804.0;
+const TOP: f64 = 54.0;
+const COLUMNS: usize = 128;
+const COLUMN_WIDTH: f64 = (RIGHT - LEFT) / COLUMNS as f64;
+const BAR_HEIGHT: f64 = 32.0;
+/// The least width of a fault, and the least height of a bar: less is easy to miss.
+const MIN_WIDTH: f64 = 2.0;
+/// The most faults with a row of their own.
+const MAX_FAULT_ROWS: usize = 16;
+/// The most nodes with a lane of their own.
+const MAX_LANES: usize = 12;
+const DONE: &str = COLORS[0];
+const FAILED: &str = COLORS[5];
+const INDETERMINATE: &str = COLORS[3];
+const SHADE: &str = "#e8eaec";
+const GRID: &str = "#8c959f";
+
+#[cfg(test)]
+mod tests;
