@@ -9,7 +9,7 @@
 //! | `recorder` | records the history of a session |
 //! | `file`, `writer` | read and write a history in Jepsen's EDN or in JSON |
 //! | `verdict` | judges it key by key, with the modules below |
-//! | `anomalies`, `counter` | find stale reads and lost writes, of a register and of a counter |
+//! | `anomalies` | finds stale reads and lost writes, of a register and of a counter |
 //! | `outage` | finds the longest time without a success |
 //! | `proof` | reduces a key that is not linearizable to a few operations |
 //! | `search` | decides whether a key is linearizable, within a budget |
@@ -22,7 +22,6 @@
 //! also on histories that Jepsen recorded.
 
 mod anomalies;
-mod counter;
 mod file;
 mod outage;
 mod proof;

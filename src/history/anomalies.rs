@@ -4,10 +4,12 @@
 //! stored. If several writes could have stored the value that a read returned, the latest of them is assumed. So a key
 //! with an anomaly is never linearizable, but a key without one need not be.
 
+mod counter;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Access, DoneWrites, ValueId, WritesByValue, running_max};
-use super::{Action, Operation, counter};
+use super::{Action, Operation};
 use crate::types::Time;
 
 /// The anomalies of a history.
@@ -79,15 +81,15 @@ impl Anomalies {
 
 /// The anomalies of one key. Each index is that of an operation.
 #[derive(Default)]
-pub(super) struct KeyFindings {
+struct KeyFindings {
     /// Each stale read, with the first write that it has missed.
-    pub stale: Vec<(usize, usize)>,
+    stale: Vec<(usize, usize)>,
     /// The acknowledged writes that are lost.
-    pub lost: Vec<usize>,
+    lost: Vec<usize>,
     /// The acknowledged writes that the last read shows.
-    pub kept: Vec<usize>,
-    pub vanished: u64,
-    pub evidence: Option<Evidence>,
+    kept: Vec<usize>,
+    vanished: u64,
+    evidence: Option<Evidence>,
 }
 
 fn register_findings(accesses: &[Access], last_read: Option<&Access>) -> KeyFindings {

@@ -4,8 +4,8 @@
 //! its number never falls, and never passes the same number twice. That holds whatever indeterminate increments do, so
 //! two operations are enough to prove a loss.
 
-use super::anomalies::{Evidence, KeyFindings};
-use super::register::{Access, running_max};
+use super::{Evidence, KeyFindings};
+use crate::history::register::{Access, running_max};
 
 /// Returns the anomalies of a key, or `None` if it is no counter.
 pub(super) fn findings(accesses: &[Access], last_read: Option<&Access>) -> Option<KeyFindings> {
