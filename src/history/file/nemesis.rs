@@ -73,8 +73,8 @@ fn steps(events: &[NemesisEvent]) -> impl Iterator<Item = &[NemesisEvent]> {
 /// Returns true if `function` ends faults, in a history that has these `functions`.
 fn is_remedy(function: &str, functions: &BTreeSet<&str>) -> bool {
     // `start` begins a fault in tests that have `stop`. In others it starts the nodes again after a `kill`.
-    if function == "start" {
-        return functions.contains("kill") && !functions.contains("stop");
+    if let Some(kind) = function.strip_prefix("start") {
+        return functions.contains(&*format!("kill{kind}")) && !functions.contains(&*format!("stop{kind}"));
     }
     function.starts_with("stop-") || REMEDIES.iter().any(|(_, remedies)| remedies.contains(&function))
 }
@@ -82,8 +82,9 @@ fn is_remedy(function: &str, functions: &BTreeSet<&str>) -> bool {
 /// Returns those of a history's `functions` that end the fault `function`. Without any, it may have ended by itself.
 fn remedies(function: &str, functions: &BTreeSet<&str>) -> Vec<String> {
     let known = REMEDIES.iter().filter(|(fault, _)| *fault == function).flat_map(|(_, remedies)| *remedies);
-    let used = known.filter(|remedy| functions.contains(**remedy) && is_remedy(remedy, functions));
-    used.map(|remedy| (*remedy).to_owned()).collect()
+    let restart = function.strip_prefix("kill-").map(|kind| format!("start-{kind}"));
+    let all = known.map(|remedy| (*remedy).to_owned()).chain(restart);
+    all.filter(|remedy| functions.contains(&**remedy) && is_remedy(remedy, functions)).collect()
 }
 
 /// The usual faults whose `f` does not begin with `start`, and the events that end them.

@@ -286,6 +286,7 @@ fn jepsen_events_become_faults() {
     assert_eq!(faults(&combined), expected);
 
     assert_eq!(faults(&["isolate", "isolate", "kill", "kill", "recover", "recover"]), ["0..5 isolate", "2..5 kill"]);
+    assert_eq!(faults(&["kill-db", "kill-db", "start-db", "start-db"]), ["0..3 kill-db"]);
     // Nothing here restarts a node, so the test may have left that to the system.
     assert_eq!(faults(&["kill"]), ["0..0 kill"]);
 }
@@ -303,7 +304,7 @@ proptest! {
         }
         let text = String::from_iter(text);
         match read(&text, &mut |_| ()) {
-            Ok(history) => prop_assert!(judge(&history.operations, &mut |_| ()).is_linearizable().is_some()),
+            Ok(history) => prop_assert!(judge(&history.operations, &mut |_| ()).undecided.is_empty()),
             Err(error) => prop_assert!((1..=text.split('\n').count()).contains(&error.line), "{error}"),
         }
     }
