@@ -69,9 +69,9 @@ impl HistoryRecorder {
     /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
-        // The ticks go on, so that an old ticket cannot stand for a new request.
         // Clients may have written a key again since it was deleted.
         let ownership = Ownership { has_old_values: true, ..self.ownership.clone() };
+        // The ticks go on, so that an old ticket cannot stand for a new request.
         let new =
             HistoryRecorder { last: self.last, clients: self.clients, faults, ..Self::new(self.max_bytes, ownership) };
         let old = std::mem::replace(self, new);
@@ -96,13 +96,13 @@ impl HistoryRecorder {
         if let KeyAction::Transaction(transaction) = action {
             for key in transaction.writes.keys() {
                 if self.inexpressible.insert(key.bytes().into()) {
-                    self.bytes += size_of::<Value>() + key.bytes().len();
+                    self.bytes += KEY_BYTES + key.bytes().len();
                 }
             }
             return None;
         }
         let key = Value::clone(self.keys.get_or_insert_with(key, || {
-            self.bytes += size_of::<(Key, Value)>() + key.bytes().len();
+            self.bytes += KEY_BYTES + key.bytes().len();
             key.bytes().into()
         }));
         if ttl.is_some() {
@@ -140,7 +140,7 @@ impl HistoryRecorder {
 
     fn push(&mut self, operation: Operation) {
         let length = |value: &Option<Value>| value.as_ref().map_or(0, |value| value.len());
-        self.bytes += size_of::<Operation>();
+        self.bytes += OPERATION_BYTES;
         self.bytes += match &operation.action {
             Action::Write(value) => length(value),
             Action::CompareAndSet { expected, new } => length(expected) + length(new),
@@ -280,6 +280,9 @@ impl HistoryRecorder {
     }
 }
 
+/// About the memory of an operation and of a key, beside their texts. A history must be full at the same point everywhere.
+const OPERATION_BYTES: usize = 160;
+const KEY_BYTES: usize = 48;
 /// The ticks before this one are for initial values.
 const FIRST_TICK: u64 = 1 << 40;
 
