@@ -6,6 +6,8 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+mod accounts;
+mod addresses;
 mod cleanup;
 mod connect;
 mod dump;

@@ -2,6 +2,9 @@
 //!
 //! A request ends in one of three ways, and the errors here keep them apart. A timeout that counted as a failure would
 //! accuse a correct store, since the write may still take effect.
+//!
+//! An address that a node advertises may lead to another server from here, as `localhost` does. So an adapter sends a key
+//! only to an [`Endpoint`] that is named, or whose server has proven that it belongs to the cluster.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -9,7 +12,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -69,6 +72,11 @@ pub trait Client: Send {
 
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters, digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
+
+    /// Refuses a user who may not list the keys that begin with `prefix`.
+    fn check_can_scan(&mut self, prefix: &str) -> Result<(), Error> {
+        self.scan(prefix).map(drop)
+    }
 
     /// Asks one node about itself and its cluster.
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
@@ -134,15 +142,15 @@ pub struct Answer {
     pub needed: usize,
 }
 
-/// A node's report on itself and its cluster.
+/// A node's report on itself and its cluster. A figure is `None` if the user has no right to see it.
 pub struct NodeView {
-    pub version: String,
+    pub version: Option<String>,
     /// The store's word for the node: `leader`, `primary`, `replica` and so on.
-    pub role: &'static str,
+    pub role: Option<&'static str>,
     /// The number of keys that it holds.
-    pub keys: u64,
+    pub keys: Option<u64>,
     /// The bytes that it uses for them, by the store's own measure.
-    pub bytes: u64,
+    pub bytes: Option<u64>,
     /// True if it serves requests, and follows its leader or its primary.
     pub is_ready: bool,
     /// The store's word for the reason why the node refuses requests, if it names one.
@@ -167,6 +175,17 @@ pub struct Endpoint {
     pub name: String,
     /// `HOST:PORT`
     pub address: String,
+    /// The text by which the node's server is recognized, if the cluster has told one.
+    pub id: Option<String>,
+    /// True if the address needs no proof: it is in the URL, or kvsim has started the node.
+    pub is_named: bool,
+}
+
+impl Endpoint {
+    /// Returns a node at an address that needs no proof.
+    pub fn named(name: &str, address: &str) -> Endpoint {
+        Endpoint { name: name.to_owned(), address: address.to_owned(), id: None, is_named: true }
+    }
 }
 
 /// The settings that all clients of a cluster share.
@@ -177,12 +196,28 @@ pub struct Access {
     pub user: Option<String>,
     pub password: Option<String>,
     pub uses_tls: bool,
+    /// The number of the database, on Valkey and Redis.
+    pub database: u32,
+    /// The most copies of a key that a client has learned of, or 0. A consistency level counts these, so that it does not
+    /// shrink when a replica dies.
+    pub copies: AtomicUsize,
+    /// The sentence that says where requests go, while the URL names a replica.
+    pub detour: Mutex<Option<String>>,
 }
 
 impl Access {
     /// Returns the access to no nodes yet, without a password.
     pub fn new(timeout: Time) -> Access {
-        Access { endpoints: Mutex::new(Vec::new()), timeout, user: None, password: None, uses_tls: false }
+        Access {
+            endpoints: Mutex::default(),
+            timeout,
+            user: None,
+            password: None,
+            uses_tls: false,
+            database: 0,
+            copies: AtomicUsize::new(0),
+            detour: Mutex::default(),
+        }
     }
 
     pub fn endpoints(&self) -> Vec<Endpoint> {
@@ -195,12 +230,6 @@ impl Access {
         let first = first.checked_rem(endpoints.len()).unwrap_or(0);
         endpoints.rotate_left(first);
         endpoints
-    }
-
-    /// Returns the node at an address. An unknown node is named after it.
-    pub fn endpoint_at(&self, address: &str) -> Endpoint {
-        let known = locked(&self.endpoints).iter().find(|endpoint| endpoint.address == address).cloned();
-        known.unwrap_or_else(|| Endpoint { name: address.to_owned(), address: address.to_owned() })
     }
 
     pub fn timeout(&self) -> Duration {
@@ -241,7 +270,7 @@ pub struct Port {
 impl Site {
     /// Returns the node as clients know it: behind its proxy.
     pub fn endpoint(&self) -> Endpoint {
-        Endpoint { name: self.name.clone(), address: format!("127.0.0.1:{}", self.client.advertised) }
+        Endpoint::named(&self.name, &format!("127.0.0.1:{}", self.client.advertised))
     }
 }
 
@@ -306,6 +335,12 @@ pub fn unreachable(node: &Endpoint, why: impl Display) -> Error {
     error(ErrorCode::NoAnswer, message, "check that the node is running, or wait for a failover (wait failover)")
 }
 
+/// Returns E136: the server at an advertised address has not proven that it is the node. It was sent no key.
+pub fn unproven(node: &Endpoint) -> Error {
+    let message = format!("the server at {} cannot prove that it is the cluster's node {}", node.address, node.name);
+    error(ErrorCode::NodeState, message, "give --connect an address that leads to that node from here")
+}
+
 /// Returns E203: the node has answered that it does not carry the request out.
 pub fn refused(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("{} refuses: {why}", node.name);
@@ -365,7 +400,7 @@ pub fn no_response(node: &Endpoint, failure: &ureq::Error, is_write: bool) -> Er
 
 /// The node that a client asks, in a store where any node takes any request.
 ///
-/// A client stays with one node until a request fails there, as the clients of etcd do.
+/// A client stays with one node until a request fails there, and chooses only among the named nodes, as etcdctl does.
 pub struct PreferredNode(pub usize);
 
 impl PreferredNode {
@@ -381,6 +416,10 @@ impl PreferredNode {
         }
         let mut result = Err(Error::NoNodes);
         for node in access.endpoints_from(self.0) {
+            if !node.is_named {
+                self.0 += 1;
+                continue;
+            }
             result = send(&node);
             let Err(error) = &result else { break };
             self.0 += 1;
@@ -388,7 +427,14 @@ impl PreferredNode {
                 break;
             }
         }
-        result
+        result.map_err(|error| {
+            if error.code() != ErrorCode::NoAnswer || access.endpoints().iter().all(|node| node.is_named) {
+                return error;
+            }
+            Error::Relayed(
+                error.diagnostic().hint("start it, or list more members: --connect etcd://HOST:PORT,HOST:PORT"),
+            )
+        })
     }
 }
 
@@ -419,7 +465,8 @@ mod tests {
     /// Returns the nodes that two requests were sent to, if `a` fails as `failure` says.
     fn asked(failure: fn(&Endpoint) -> Error) -> String {
         let access = Access::new(Time::SECOND);
-        *locked(&access.endpoints) = ["a", "b"].map(|name| Endpoint { name: name.into(), address: name.into() }).into();
+        let advertised = Endpoint { is_named: false, ..Endpoint::named("x", "x") };
+        *locked(&access.endpoints) = vec![Endpoint::named("a", "a"), advertised, Endpoint::named("b", "b")];
         let mut preferred = PreferredNode(0);
         let mut asked = String::new();
         for _ in 0..2 {

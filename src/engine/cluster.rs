@@ -1,9 +1,11 @@
 //! [`EngineCluster`]: a real cluster as a backend.
 
+mod connect;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::adapter::{
@@ -21,7 +23,6 @@ use crate::api::{
 };
 use crate::history::{HistoryRecorder, Ownership, RecordedHistory};
 use crate::ring::{Member, Ring};
-use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time, check_label};
 
@@ -54,10 +55,12 @@ pub enum PutMode {
 pub struct EngineNode {
     pub name: String,
     pub address: String,
-    /// `up`, `down`, `paused`, `cut off` or `no answer`; or in place of `up`, the node's [outage](NodeView::outage).
+    /// `up`, `down`, `paused`, `cut off`, `no answer` or `unproven`; or in place of `up`, the node's [outage](NodeView::outage).
     pub state: &'static str,
-    /// Its role, the number of its keys and the bytes that it uses, if it has answered.
-    pub report: Option<(&'static str, u64, u64)>,
+    /// Its role, the number of its keys and the bytes that it uses, as far as it has told them.
+    pub role: Option<&'static str>,
+    pub keys: Option<u64>,
+    pub bytes: Option<u64>,
 }
 
 /// The keys that were copied when a node joined or left.
@@ -83,6 +86,8 @@ pub struct EngineCluster {
     is_prefix_used: bool,
     /// The URL of a cluster that somebody else runs.
     url: Option<EngineUrl>,
+    /// The [detour](Access::detour) that the user was told of last.
+    announced_detour: Option<String>,
     /// Removes the keys with the prefix, if this process is killed.
     key_cleaner: Option<KeyCleaner>,
     engine: &'static dyn Engine,
@@ -117,33 +122,6 @@ impl EngineCluster {
         Ok(cluster)
     }
 
-    /// Connects to a running cluster, and finds its other nodes. `login` is a user, if any, and a password.
-    pub fn connect(
-        url: &EngineUrl,
-        login: (Option<String>, Option<String>),
-        settings: &EngineSettings,
-    ) -> Result<EngineCluster, Error> {
-        let (user, password) = login;
-        let access = Access { user, password, uses_tls: url.uses_tls, ..Access::new(settings.timeout) };
-        let mut cluster = EngineCluster::new(url.kind, access, settings)?;
-        let view =
-            cluster.client.view(&cluster.access.endpoint_at(&url.address)).map_err(|failure| match failure.code() {
-                ErrorCode::AccessDenied => failure,
-                _ if failure.diagnostic().message.contains("certificate") => {
-                    let hint =
-                        "use the host that its certificate names, and set SSL_CERT_FILE to that of its authority";
-                    Error::Relayed(failure.diagnostic().hint(hint))
-                }
-                _ => Error::Relayed(failure.diagnostic().hint("check the URL, and that the server is running")),
-            })?;
-        *locked(&cluster.access.endpoints) = view.members;
-        cluster.version = view.version;
-        cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
-        cluster.history = new_history(&cluster.prefix);
-        cluster.url = Some(url.clone());
-        Ok(cluster)
-    }
-
     fn new(kind: EngineKind, access: Access, settings: &EngineSettings) -> Result<EngineCluster, Error> {
         let engine = kind.adapter();
         let access = Arc::new(access);
@@ -156,6 +134,7 @@ impl EngineCluster {
             prefix: String::new(),
             is_prefix_used: false,
             url: None,
+            announced_detour: None,
             key_cleaner: None,
             engine,
             client: engine.client(Arc::clone(&access), 0),
@@ -193,19 +172,6 @@ impl EngineCluster {
             let hint = format!("when the cluster serves again: kvsim --connect {url} --remove-prefix {prefix}");
             Error::Relayed(failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"))
         })
-    }
-
-    /// Call it before the first write of a key with the prefix.
-    fn use_prefix(&mut self) {
-        if let Some(url) = &self.url
-            && !self.is_prefix_used
-        {
-            self.is_prefix_used = true;
-            let timeout = format!("{}us", self.access.timeout.0);
-            let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
-            // Windows has no such shell. There, only an orderly end removes the keys.
-            self.key_cleaner = KeyCleaner::schedule(&arguments).ok();
-        }
     }
 
     /// Sets the flag that stops the running command.
@@ -259,10 +225,14 @@ impl EngineCluster {
         let (engine, access) = (self.engine, &self.access);
         let ask = |node: &Endpoint, state: &'static str| {
             let can_answer = ["up", "cut off"].contains(&state);
-            let view = can_answer.then(|| engine.client(Arc::clone(access), 0).view(node).ok()).flatten();
-            let state = if can_answer && view.is_none() { "no answer" } else { state };
-            let report = view.as_ref().map(|view| (view.role, view.keys, view.bytes));
-            (EngineNode { name: node.name.clone(), address: node.address.clone(), state, report }, view)
+            let (state, view) = match can_answer.then(|| engine.client(Arc::clone(access), 0).view(node)) {
+                None => (state, None),
+                Some(Ok(view)) => (state, Some(view)),
+                Some(Err(failure)) if failure.code() == ErrorCode::NodeState && !node.is_named => ("unproven", None),
+                Some(Err(_)) => ("no answer", None),
+            };
+            let (role, keys, bytes) = view.as_ref().map(|view| (view.role, view.keys, view.bytes)).unwrap_or_default();
+            (EngineNode { name: node.name.clone(), address: node.address.clone(), state, role, keys, bytes }, view)
         };
         thread::scope(|scope| {
             let threads = endpoints.iter().zip(states).map(|(node, state)| scope.spawn(move || ask(node, state)));
@@ -295,7 +265,9 @@ impl EngineCluster {
             let message = format!("{} has no leader, but a primary for each key", self.kind.name());
             return Err(unsupported(message, "where KEY shows it, and @primary:KEY names it"));
         }
-        self.best_view()?.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
+        let view = self.best_view()?;
+        check_sees_roles(&view)?;
+        view.leader.ok_or_else(|| error(ErrorCode::NoLeader, "no leader is elected", "wait failover"))
     }
 
     fn wait_until_settled(&mut self) -> Result<(), Error> {
@@ -338,12 +310,14 @@ impl EngineCluster {
         }
 
         let Some((_, first)) = up.first() else { return unsettled("no node reaches a majority".to_owned()) };
+        check_sees_roles(first)?;
         let heads: Vec<String> = first.groups.iter().map(|group| group[0].clone()).collect();
         if let Some(head) = heads.iter().find(|head| up.iter().all(|(name, _)| name != head)) {
             return unsettled(format!("no node has replaced {head}"));
         }
         let knows_all = |view: &NodeView| self.local.is_none() || view.members.len() == all.len();
-        let replicates = |name: &String, view: &NodeView| view.role != "replica" || view.groups.concat().contains(name);
+        let replicates =
+            |name: &String, view: &NodeView| view.role != Some("replica") || view.groups.concat().contains(name);
         let lags = |(name, view): &&(&String, &NodeView)| {
             !(view.is_ready && view.groups == first.groups && knows_all(view) && replicates(name, view))
         };
@@ -353,7 +327,9 @@ impl EngineCluster {
         if let Some((name, _)) = up.iter().find(|(name, _)| up.iter().any(|(_, view)| view.suspected.contains(name))) {
             return unsettled(format!("{name} is still believed to be down"));
         }
-        self.version.clone_from(&first.version);
+        if let Some(version) = &first.version {
+            self.version.clone_from(version);
+        }
         Ok(heads)
     }
 
@@ -438,6 +414,8 @@ impl EngineCluster {
         })?;
         self.local()?.discard(name);
         self.update_endpoints();
+        // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
+        self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
         self.movement(&members, &before)
     }
@@ -516,7 +494,7 @@ impl EngineCluster {
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
         self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
-        self.use_prefix();
+        self.use_prefix()?;
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
         Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
     }
@@ -619,7 +597,7 @@ impl EngineCluster {
                 .ok_or_else(|| Error::UnknownNode { label, known: known() })
         };
         if self.put_mode == PutMode::Scratch && self.local.is_none() {
-            self.use_prefix();
+            self.use_prefix()?;
             key = Key::new([self.prefix.as_bytes(), key.bytes()].concat())?;
         }
 
@@ -716,6 +694,11 @@ impl Administration for EngineCluster {
 fn new_history(own_prefix: &str) -> Arc<SharedHistory> {
     let ownership = Ownership { own_prefix: own_prefix.to_owned(), has_old_values: false };
     SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES, ownership))
+}
+
+fn check_sees_roles(view: &NodeView) -> Result<(), Error> {
+    let hidden = || unsupported("this user may not see which node leads", "connect as a user with more rights");
+    view.role.map(drop).ok_or_else(hidden)
 }
 
 fn check_size(nodes: usize) -> Result<(), Error> {

@@ -5,7 +5,11 @@
 //!
 //! A key with a TTL gets a lease of its own. Leases count whole seconds.
 //!
+//! Keys go to the members in the URL. Another member gets one only if `--via` names it, and after a proof.
+//!
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
+
+mod gateway;
 
 use std::io;
 use std::process::Command;
@@ -13,14 +17,13 @@ use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value as Json, json};
-use ureq::Agent;
 
+use self::gateway::{Gateway, member_id};
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request, Retry, Site,
-    denied, error, no_response, no_transactions, one_group, refused, unconfirmed, unsupported,
+    error, no_transactions, one_group, unproven, unsupported,
 };
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
-use crate::remote::peer_config;
 use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
 
 pub struct Etcd;
@@ -137,6 +140,28 @@ impl EtcdClient {
         Ok((reply, Answer { needed, acks: vec![node], replicas, ..Answer::default() }))
     }
 
+    /// Checks that `node` sees a lease which a named member has just granted.
+    ///
+    /// Its ids are not enough for a key: etcd derives them from the peer URLs, so clusters that were set up alike share them.
+    fn prove(&mut self, node: &Endpoint) -> Result<(), Error> {
+        let lease = self.post("lease/grant", &json!({ "TTL": PROOF_SECONDS }))?;
+        let lease = json!({ "ID": lease["ID"] });
+        let seen = self.gateway.post(node, "lease/timetolive", &lease, false);
+        // If this fails, the lease still ends with its TTL.
+        let _ = self.post("lease/revoke", &lease);
+        match seen {
+            Ok(seen) if seen["grantedTTL"] == PROOF_SECONDS => Ok(()),
+            Err(error) if error.code() == ErrorCode::NoAnswer => Err(error),
+            _ => Err(unproven(node)),
+        }
+    }
+
+    /// Sends a request that writes no key to the preferred member.
+    fn post(&mut self, path: &str, body: &Json) -> Result<Json, Error> {
+        let access = Arc::clone(&self.gateway.access);
+        self.preferred.send(&access, None, |node| self.gateway.post(node, path, body, false))
+    }
+
     /// Carries out a request. A value that it writes is attached to `lease`.
     fn run(&mut self, request: &Request, lease: &Json) -> Result<Answer, Error> {
         let key = encoded(request.key.bytes());
@@ -225,6 +250,9 @@ fn version_of(revision: &Json) -> Version {
 
 impl Client for EtcdClient {
     fn call(&mut self, request: &Request) -> Result<Answer, Error> {
+        if let Some(node) = request.via.as_ref().filter(|node| !node.is_named) {
+            self.prove(node)?;
+        }
         let Some(ttl) = request.ttl else { return self.run(request, &json!(NO_LEASE)) };
         // Rounded up, because a lock must not expire early.
         let seconds = ttl.0.div_ceil(Time::SECOND.0).to_string();
@@ -249,11 +277,10 @@ impl Client for EtcdClient {
             [start @ .., last] => (prefix.as_bytes().to_vec(), [start, &[last + 1]].concat()),
             [] => (vec![0], vec![0]),
         };
-        let access = Arc::clone(&self.gateway.access);
         let mut found = Vec::new();
         loop {
             let body = json!({ "key": encoded(&from), "range_end": encoded(&end), "keys_only": true, "limit": PAGE });
-            let page = self.preferred.send(&access, None, |node| self.gateway.post(node, "kv/range", &body, false))?;
+            let page = self.post("kv/range", &body)?;
             let before = found.len();
             found.extend(items(&page["kvs"]).iter().map(|item| decoded(&item["key"])));
             match found[before..].last() {
@@ -264,33 +291,42 @@ impl Client for EtcdClient {
     }
 
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let mut ask = |path, body| self.gateway.post(node, path, &body, false);
-        let status = ask("maintenance/status", json!({}))?;
-        let list = ask("cluster/member/list", json!({}))?;
+        let status = self.gateway.post_if_allowed(node, "maintenance/status", &json!({}))?;
+        // Every user may send an empty transaction, so this tells a missing right from a wrong password.
+        let own = status.clone().map_or_else(|| self.gateway.post(node, "kv/txn", &json!({}), false), Ok)?;
+        let list = self.gateway.post_if_allowed(node, "cluster/member/list", &json!({}))?.unwrap_or_default();
         let all = encoded(&[0]);
-        let count = ask("kv/range", json!({ "key": all, "range_end": all, "count_only": true, "serializable": true }))?;
+        let count = json!({ "key": all, "range_end": all, "count_only": true, "serializable": true });
+        let count = self.gateway.post_if_allowed(node, "kv/range", &count)?;
 
-        let own_id = &status["header"]["member_id"];
+        let header = &own["header"];
+        let itself = Endpoint { id: Some(member_id(header, &header["member_id"])), ..node.clone() };
         let endpoint = |member: &Json| {
+            let name = member["name"].as_str()?.to_owned();
+            if member["ID"] == header["member_id"] {
+                return Some(Endpoint { name, ..itself.clone() });
+            }
             let mut urls = items(&member["clientURLs"]).iter().filter_map(Json::as_str);
-            let advertised = urls.find_map(|url| url.strip_prefix(self.gateway.scheme()));
-            // A node may advertise an address that does not lead to it from here.
-            let address = if member["ID"] == *own_id { &node.address } else { advertised? };
-            Some(Endpoint { name: member["name"].as_str()?.to_owned(), address: address.to_owned() })
+            let address = urls.find_map(|url| url.strip_prefix(self.gateway.scheme()))?.to_owned();
+            Some(Endpoint { name, address, id: Some(member_id(header, &member["ID"])), is_named: false })
         };
         let listed = items(&list["members"]);
-        let members: Vec<Endpoint> = listed.iter().filter_map(endpoint).collect();
-        let leader = listed.iter().find(|member| member["ID"] == status["leader"]);
+        let mut members: Vec<Endpoint> = listed.iter().filter_map(endpoint).collect();
+        if members.iter().all(|member| member.id != itself.id) {
+            members.push(itself);
+        }
+        let leader_id = status.as_ref().map(|status| &status["leader"]);
+        let leader = listed.iter().find(|member| Some(&member["ID"]) == leader_id);
         let leader = leader.and_then(|member| member["name"].as_str()).map(str::to_owned);
 
         let groups = one_group(leader.as_ref(), &members);
         let names = || members.iter().map(|member| member.name.clone()).collect();
         let replicas: Vec<String> = groups.first().cloned().unwrap_or_else(names);
         Ok(NodeView {
-            version: status["version"].as_str().unwrap_or_default().to_owned(),
-            role: if status["leader"] == *own_id { "leader" } else { "follower" },
-            keys: number(&count["count"]),
-            bytes: number(&status["dbSize"]),
+            version: status.as_ref().and_then(|status| status["version"].as_str()).map(str::to_owned),
+            role: leader_id.map(|id| if *id == header["member_id"] { "leader" } else { "follower" }),
+            keys: count.map(|count| number(&count["count"])),
+            bytes: status.as_ref().map(|status| number(&status["dbSize"])),
             is_ready: leader.is_some(),
             outage: None,
             members,
@@ -298,68 +334,6 @@ impl Client for EtcdClient {
             leader,
             groups,
             placement: Box::new(move |_| replicas.clone()),
-        })
-    }
-}
-
-/// The JSON gateways of the nodes.
-struct Gateway {
-    access: Arc<Access>,
-    agent: Agent,
-    /// The proof of the login, once there is one.
-    token: Option<String>,
-}
-
-impl Gateway {
-    fn new(access: Arc<Access>) -> Gateway {
-        let config = peer_config(access.timeout());
-        #[cfg(feature = "tls")]
-        let config = if access.uses_tls { config.tls_config(super::tls::http_config()) } else { config };
-        Gateway { agent: config.build().into(), access, token: None }
-    }
-
-    /// Returns the start of the nodes' URLs.
-    fn scheme(&self) -> &'static str {
-        if self.access.uses_tls { "https://" } else { "http://" }
-    }
-
-    /// Posts a request, after a login if there is a password.
-    fn post(&mut self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
-        let Some(password) = &self.access.password else { return self.send(node, path, body, is_write) };
-        if self.token.is_some() {
-            match self.send(node, path, body, is_write) {
-                // A token expires. The request was refused, so it can be sent again.
-                Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
-                result => return result,
-            }
-        }
-
-        let login = json!({ "name": self.access.user.as_deref().unwrap_or("root"), "password": password });
-        let reply = self.send(node, LOGIN, &login, false)?;
-        self.token = reply["token"].as_str().map(str::to_owned);
-        self.send(node, path, body, is_write)
-    }
-
-    fn send(&self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
-        let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
-        if let Some(token) = &self.token {
-            request = request.header("authorization", token);
-        }
-        let lost = |failure| no_response(node, &failure, is_write);
-        let (head, mut body) = request.send(body.to_string()).map_err(lost)?.into_parts();
-        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
-
-        let reply: Json = serde_json::from_slice(&bytes).unwrap_or_default();
-        if head.status.is_success() && reply["header"].is_object() {
-            return Ok(reply);
-        }
-        let why = reply["message"].as_str().unwrap_or("the response is not one of etcd");
-        // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
-        Err(match reply["code"].as_u64() {
-            Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
-            Some(INVALID_ARGUMENT) if path == LOGIN || why.ends_with("user name is empty") => denied(node, why),
-            Some(INVALID_ARGUMENT) => refused(node, why),
-            _ => unconfirmed(node, why, is_write),
         })
     }
 }
@@ -383,11 +357,7 @@ fn items(field: &Json) -> &[Json] {
 /// The most times that a change starts over, while other clients write its key.
 const MAX_ATTEMPTS: usize = 100;
 const NO_LEASE: &str = "0";
-const LOGIN: &str = "auth/authenticate";
-const INVALID_ARGUMENT: u64 = 3;
-const PERMISSION_DENIED: u64 = 7;
-const UNAUTHENTICATED: u64 = 16;
+/// The TTL of the lease by which a member proves itself. It is revoked at once, unless kvsim is killed.
+const PROOF_SECONDS: &str = "60";
 /// The number of keys in one page of a scan.
 const PAGE: u64 = 1_000;
-/// The limit of a response: room for the largest value, or for a page of keys.
-const MAX_RESPONSE_BYTES: u64 = 64 << 20;

@@ -125,16 +125,16 @@ impl Client for KvsimClient {
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
         let status = page(&self.agent, node, "/status")?;
         let ring = ring(&self.agent, node)?;
-        let endpoint = |node: NodeAddr| Endpoint { name: node.label, address: node.address };
+        let endpoint = |node: NodeAddr| Endpoint::named(&node.label, &node.address);
         let members: Vec<Endpoint> = ring.nodes().into_iter().map(endpoint).collect();
         let gossip = page(&self.agent, node, "/members")?;
         let suspected = gossip["members"].as_array().into_iter().flatten().filter(|member| member["standing"] != "up");
         let leader = status["leader"].as_str().map(str::to_owned);
         Ok(NodeView {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            role: if leader.as_ref() == Some(&node.name) { "leader" } else { "follower" },
-            keys: status["keys"].as_u64().unwrap_or(0),
-            bytes: status["log_bytes"].as_u64().unwrap_or(0),
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            role: Some(if leader.as_ref() == Some(&node.name) { "leader" } else { "follower" }),
+            keys: status["keys"].as_u64(),
+            bytes: status["log_bytes"].as_u64(),
             is_ready: status["state"] == "serving" && leader.is_some() && ring.change.is_none(),
             outage: OUTAGES.into_iter().find(|state| status["state"] == *state),
             groups: one_group(leader.as_ref(), &members),

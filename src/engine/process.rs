@@ -101,8 +101,10 @@ impl Drop for Processes {
 pub struct KeyCleaner(Child);
 
 impl KeyCleaner {
-    pub fn schedule(arguments: &[&str]) -> io::Result<KeyCleaner> {
+    /// Other users of the machine can read the `arguments`, but not the `variables` of the environment.
+    pub fn schedule(arguments: &[&str], variables: &[(&str, &str)]) -> io::Result<KeyCleaner> {
         let mut shell = Command::new("/bin/sh");
+        shell.envs(variables.iter().copied());
         shell.args(["-c", r#"read -r line || exec "$@""#, "kvsim-cleaner"]).arg(env::current_exe()?).args(arguments);
         spawn_group(shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null())).map(KeyCleaner)
     }

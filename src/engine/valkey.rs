@@ -5,6 +5,7 @@
 
 mod client;
 mod connection;
+mod server;
 mod slots;
 
 use std::process::Command;
@@ -14,8 +15,8 @@ use std::{fs, io};
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::client::ValkeyClient;
-use self::connection::Connection;
-use self::slots::{SLOTS, SlotMap, field};
+use self::connection::{Connection, field};
+use self::slots::{SLOTS, SlotMap};
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,
 };
@@ -156,7 +157,7 @@ impl Engine for Valkey {
 
         // A replica cannot forget its primary. It turns to the node that has taken the last slot.
         for other in others {
-            retry.until(|| match slot_map(other, &all)?.members.contains(&node.endpoint()) {
+            retry.until(|| match slot_map(other, &all)?.members.iter().any(|member| member.name == node.name) {
                 true => cluster_command(other, &["FORGET", &id(node)]),
                 false => Ok(()),
             })?;

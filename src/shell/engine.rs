@@ -24,6 +24,9 @@ pub(super) fn execute(
     cluster.note_faults(false);
     let answer = answer(cluster, name, command, output);
     cluster.note_faults(false);
+    if let Some(detour) = cluster.take_detour() {
+        output.note(&detour);
+    }
     match answer {
         // These are not about the cluster, or the session acts on them.
         Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_) | Response::Judged { .. })) => {

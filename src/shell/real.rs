@@ -130,7 +130,8 @@ fn session(
         None => "nodes; clients 4 --for 2s; check",
     };
     let suggestions = format!("Try: {commands}. More: kvsim guide engines");
-    output.greet(&engine::opening(&mut cluster), &[], options.is_interactive().then_some(suggestions));
+    let notes = Vec::from_iter(cluster.take_detour());
+    output.greet(&engine::opening(&mut cluster), &notes, options.is_interactive().then_some(suggestions));
     let mut session = Session::new(Subject::Engine(Box::new(cluster)), output);
     session.save_at_end = target;
     session.trusts_scripts = options.trusts_scripts;

@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{PATIENT, Run};
@@ -92,16 +92,6 @@ fn help_and_page_know_the_engine() {
     let help = text(&kvsim(server.folder.path()).args(arguments).output().unwrap().stdout);
     assert!(help.contains("wait failover") && !help.contains("demo"), "{help}");
     assert!(fs::read_to_string(server.folder.path().join("a.html")).unwrap().contains("check  # on redis "));
-}
-
-#[test]
-#[ignore = "needs Redis: .ci/test-engines runs it"]
-fn replica_leads_to_its_primary() {
-    let primary = Server::redis();
-    let (_, port) = primary.url.rsplit_once(':').unwrap();
-    let replica = Server::start("redis", &format!("redis-server --port PORT --replicaof 127.0.0.1 {port}"));
-    assert_eq!(replica.run("put a 1").codes(), [""; 0]);
-    assert_eq!(primary.run("get a").last("get")["value"], "1");
 }
 
 #[test]
@@ -222,18 +212,18 @@ const CERTIFICATES: &str = r#"
 "#;
 
 /// A server in a temporary directory.
-struct Server {
-    url: String,
+pub(super) struct Server {
+    pub url: String,
     process: Child,
-    folder: TempDir,
+    pub folder: TempDir,
 }
 
 impl Server {
-    fn redis() -> Server {
+    pub fn redis() -> Server {
         Server::start("redis", "redis-server --port PORT")
     }
 
-    fn etcd(scheme: &str, protocol: &str, flags: &str) -> Server {
+    pub fn etcd(scheme: &str, protocol: &str, flags: &str) -> Server {
         let url = format!("{protocol}://127.0.0.1:PORT");
         let urls =
             format!("--listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls http://127.0.0.1:0");
@@ -241,9 +231,13 @@ impl Server {
     }
 
     /// Runs a shell script whose last line starts a server on `PORT`.
-    fn start(scheme: &str, script: &str) -> Server {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let script = script.replace("PORT", &address.port().to_string());
+    pub fn start(scheme: &str, script: &str) -> Server {
+        Server::start_at(free_port(), scheme, script)
+    }
+
+    pub fn start_at(port: u16, scheme: &str, script: &str) -> Server {
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let script = script.replace("PORT", &port.to_string());
         let (setup, server) = script.rsplit_once('\n').unwrap_or(("", &script));
         let folder = tempfile::tempdir().unwrap();
         let mut shell = Command::new("sh");
@@ -254,11 +248,37 @@ impl Server {
         server
     }
 
-    fn run(&self, commands: &str) -> Run {
+    pub fn run(&self, commands: &str) -> Run {
         Run::in_folder(self.folder.path(), &["--connect", &self.url, "--timeout", PATIENT], commands)
     }
 
-    fn count(&self) -> u64 {
+    pub fn address(&self) -> &str {
+        self.url.rsplit('/').next().unwrap()
+    }
+
+    pub fn port(&self) -> &str {
+        self.url.rsplit(':').next().unwrap()
+    }
+
+    /// Returns the reply of Redis to a command of its owner.
+    pub fn cli(&self, command: &str) -> String {
+        let output = Command::new("redis-cli").args(["-p", self.port()]).args(command.split(' ')).output().unwrap();
+        text(&output.stdout).trim().to_owned()
+    }
+
+    /// Returns the reply of etcd to a request of its owner.
+    pub fn post(&self, path: &str, body: &Value) -> Value {
+        let response = ureq::post(format!("http://{}/v3/{path}", self.address())).send(body.to_string()).unwrap();
+        serde_json::from_str(&response.into_body().read_to_string().unwrap()).unwrap()
+    }
+
+    /// Runs commands with a `login` such as `USER:PASSWORD` in the URL.
+    pub fn run_as(&self, login: &str, commands: &str) -> Run {
+        let url = self.url.replace("://", &format!("://{login}@"));
+        Run::in_folder(self.folder.path(), &["--connect", &url, "--timeout", PATIENT], commands)
+    }
+
+    pub fn count(&self) -> u64 {
         self.run("stats").last("stats")["nodes"][0]["keys"].as_u64().unwrap()
     }
 }
@@ -268,6 +288,10 @@ impl Drop for Server {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+pub fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Returns true if a condition comes to hold within about a minute.

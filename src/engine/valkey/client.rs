@@ -2,19 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use super::connection::{Connection, Reply, UNEXPECTED};
-use super::slots::{SlotMap, field, normalized};
+use redis_protocol::redis_keyslot;
+
+use super::connection::{Connection, Reply, UNEXPECTED, field};
+use super::server::Server;
+use super::slots::SlotMap;
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::engine::adapter::{
     Access, Answer, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed, unsupported,
 };
-use crate::types::{Condition, KeyChange, Time, Unchanged, Value, Version};
+use crate::types::{Condition, KeyChange, Level, Time, Unchanged, Value, Version};
 
 pub struct ValkeyClient {
     access: Arc<Access>,
-    /// The idle connections, by address.
-    connections: BTreeMap<String, Connection>,
+    /// The idle connections, by the name and the address of their node, and by whether it is named.
+    connections: BTreeMap<(String, String, bool), Connection>,
     /// The slots, until a request fails or is redirected.
     map: Option<SlotMap>,
     /// The index of the node that is asked for the slots first.
@@ -33,15 +37,18 @@ enum Attempt {
 
 impl ValkeyClient {
     pub fn new(access: Arc<Access>, number: usize) -> ValkeyClient {
-        ValkeyClient { access, connections: BTreeMap::new(), map: None, contact: number }
+        // The node in the URL comes first.
+        let contact = if access.endpoints().iter().all(|node| node.is_named) { number } else { 0 };
+        ValkeyClient { access, connections: BTreeMap::new(), map: None, contact }
     }
 
     /// Runs commands on a connection to `node`. After an error the connection is closed, since a reply may still come.
     fn with<T>(&mut self, node: &Endpoint, run: impl FnOnce(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
-        let idle = self.connections.remove(&node.address).filter(Connection::is_open);
+        let place = (node.name.clone(), node.address.clone(), node.is_named);
+        let idle = self.connections.remove(&place).filter(Connection::is_open);
         let mut connection = idle.map_or_else(|| Connection::open(node, &self.access), Ok)?;
         let result = run(&mut connection)?;
-        self.connections.insert(node.address.clone(), connection);
+        self.connections.insert(place, connection);
         Ok(result)
     }
 
@@ -53,7 +60,10 @@ impl ValkeyClient {
             for node in access.endpoints_from(self.contact) {
                 match self.with(&node, |connection| SlotMap::fetch(connection, &access)) {
                     Ok(map) if map.is_ok => return Ok(self.map.insert(map)),
-                    other => fetched = fetched.or(other),
+                    Ok(map) => fetched = fetched.or(Ok(map)),
+                    // The error of a named node says more than that of an address which may be wrong.
+                    Err(failure) if node.is_named => fetched = fetched.or(Err(failure)),
+                    Err(_) => {}
                 }
                 self.contact += 1;
             }
@@ -63,20 +73,40 @@ impl ValkeyClient {
 
     /// Returns the node to ask first, and the answer as far as it is known beforehand.
     fn route(&mut self, request: &Request) -> Result<(Endpoint, Answer), Error> {
+        let access = Arc::clone(&self.access);
         let map = self.map()?;
         let unserved = || error(ErrorCode::NoNodes, "no node serves the slot of this key", "assign all slots first");
         let shard = map.shard_of(request.key).ok_or_else(unserved)?;
-        // A failed primary leaves its shard. By the size of that shard, a quorum would silently need fewer answers.
-        let copies = map.shards.iter().map(|shard| shard.nodes.len()).max().unwrap_or(1);
+        let copies = access.copies.load(Ordering::Relaxed).max(map.copies.unwrap_or(0));
+        if copies == 0 && matches!(request.level, Level::Quorum | Level::All) {
+            let message = format!("this user may not see the replicas, so kvsim cannot count {}", request.level.name());
+            let hint = "name a number, as in --consistency 2; or grant the user +info, and in a cluster +cluster|nodes";
+            return Err(error(ErrorCode::AccessDenied, message, hint));
+        }
         let needed = request.level.need(copies);
         let reachable = shard.nodes.len();
-        if needed > reachable {
+        if needed > reachable && map.copies.is_some() {
             let message = format!("{needed} nodes must confirm the write, but the key's shard has only {reachable}");
             let hint = "restart its other nodes, or risk the write with a lower --consistency";
             return Err(error(ErrorCode::NoQuorum, message, hint));
         }
-        let node = request.via.as_ref().unwrap_or(&shard.nodes[0]).clone();
+        let node = request.via.as_ref().map_or(&shard.nodes[0], |via| map.current(via)).clone();
         Ok((node, Answer { replicas: shard.names(), needed, ..Answer::default() }))
+    }
+
+    /// Returns the figures of a node, and its picture of the cluster.
+    fn look_at(&mut self, node: &Endpoint) -> Result<(Server, Option<Reply>, SlotMap), Error> {
+        let access = Arc::clone(&self.access);
+        self.with(node, |connection| {
+            let server = Server::ask(connection)?;
+            let keys = connection.ask_if_allowed(&["DBSIZE"])?;
+            let map = match SlotMap::fetch(connection, &access) {
+                // A replica that the session knows has answered, even if its primary does not.
+                Err(_) if node.id.is_some() && !server.is_cluster => SlotMap { is_ok: false, ..SlotMap::alone(node) },
+                fetched => fetched?,
+            };
+            Ok((server, keys, map))
+        })
     }
 
     fn send(&mut self, request: &Request) -> Result<Answer, Error> {
@@ -105,13 +135,20 @@ impl Client for ValkeyClient {
         let Err(error) = &result else { return result };
         self.map = None;
         // Nothing was sent, and the slots may have changed since they were fetched.
-        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum].contains(&error.code());
+        let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum, ErrorCode::NodeState].contains(&error.code());
         if had_map && is_unsent { self.call(request) } else { result }
     }
 
     /// Finds only keys with a string, because no other type can be read with `get`.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {
         self.map = None;
+        // The keys that such a user has written are on this node. Of all keys, a part would pass for the whole.
+        if prefix.is_empty() && self.map()?.copies.is_none() {
+            let node = self.map()?.members[0].clone();
+            if self.with(&node, Server::ask)?.is_cluster {
+                return Err(hidden_nodes("list all keys"));
+            }
+        }
         let pattern = format!("{prefix}*");
         // A scan may return a key twice.
         let mut found = BTreeSet::new();
@@ -136,20 +173,28 @@ impl Client for ValkeyClient {
         Ok(Scanned { found: found.into_iter().collect(), skipped: Vec::new() })
     }
 
-    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
-        let access = Arc::clone(&self.access);
-        let (info, keys, map) = self.with(node, |connection| {
-            Ok((connection.text(&["INFO"])?, connection.ask(&["DBSIZE"])?, SlotMap::fetch(connection, &access)?))
-        })?;
+    /// A whole scan would visit every key of the store.
+    fn check_can_scan(&mut self, _prefix: &str) -> Result<(), Error> {
+        let Some(node) = self.map()?.shards.first().map(|shard| shard.nodes[0].clone()) else { return Ok(()) };
+        self.with(&node, |connection| connection.ask(&["SCAN", "0", "COUNT", "1"]).map(drop))
+    }
 
-        let is_replica = field(&info, "role") == Some("slave");
+    fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error> {
+        let (server, keys, map) = match self.look_at(node) {
+            Err(failure) if failure.code() == ErrorCode::NodeState && !node.is_named => {
+                let current = self.map().map_err(|_| failure)?.current(node).clone();
+                self.look_at(&current)?
+            }
+            seen => seen?,
+        };
+
+        let info = server.info.as_deref().unwrap_or_default();
         Ok(NodeView {
-            // Valkey also reports the version of Redis that it is compatible with.
-            version: field(&info, "valkey_version").or(field(&info, "redis_version")).unwrap_or_default().to_owned(),
-            role: if is_replica { "replica" } else { "primary" },
-            keys: if let Reply::Integer(keys) = keys { keys.unsigned_abs() } else { 0 },
-            bytes: field(&info, "used_memory").and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
-            is_ready: map.is_ok && (!is_replica || field(&info, "master_link_status") == Some("up")),
+            version: server.version,
+            role: server.is_replica.map(|is_replica| if is_replica { "replica" } else { "primary" }),
+            keys: if let Some(Reply::Integer(keys)) = keys { Some(keys.unsigned_abs()) } else { None },
+            bytes: field(info, "used_memory").and_then(|bytes| bytes.parse().ok()),
+            is_ready: map.is_ok && field(info, "master_link_status").is_none_or(|link| link == "up"),
             outage: None,
             members: map.members.clone(),
             suspected: Vec::new(),
@@ -163,7 +208,9 @@ impl Client for ValkeyClient {
 /// Returns the reply to a GET, and the TTL of that value. One transaction reads both: a write in between would give the
 /// old value the new one's TTL, or none.
 fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Time>), Error> {
-    connection.ask(&["MULTI"])?;
+    if connection.ask_if_allowed(&["MULTI"])?.is_none() {
+        return get_around_ttl(connection, key);
+    }
     let queued = [connection.send(&[b"GET", key], false)?, connection.send(&[b"PTTL", key], false)?];
     let executed = connection.send(&["EXEC"], false)?;
     // A redirection or a refusal counts for the whole request: the value must not pass as permanent.
@@ -173,13 +220,49 @@ fn get_with_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Optio
 
     let Reply::Array(replies) = executed else { return Err(refused(&connection.node, UNEXPECTED)) };
     match <[Reply; 2]>::try_from(replies) {
-        Ok([value, Reply::Integer(ms @ 0..)]) => {
-            Ok((value, Some(Time(ms.unsigned_abs().max(1).saturating_mul(1_000)))))
-        }
-        // A negative number stands for a key without a TTL, or without a value.
-        Ok([value, Reply::Integer(_)]) => Ok((value, None)),
+        Ok([value, Reply::Integer(milliseconds)]) => Ok((value, ttl_of(milliseconds))),
         _ => Err(refused(&connection.node, UNEXPECTED)),
     }
+}
+
+/// Like [`get_with_ttl`], for a user who may not run a transaction. The value must be the same before and after the TTL
+/// is read. Only two writes in between, of which the second restores the value, pass unseen.
+fn get_around_ttl(connection: &mut Connection, key: &[u8]) -> Result<(Reply, Option<Time>), Error> {
+    let mut value = connection.send(&[b"GET", key], false)?;
+    for _ in 0..MAX_READS {
+        let ttl = connection.send(&[b"PTTL", key], false)?;
+        let again = connection.send(&[b"GET", key], false)?;
+        match ttl {
+            Reply::Error(_) => return Ok((ttl, None)),
+            Reply::Integer(milliseconds) if again == value => return Ok((value, ttl_of(milliseconds))),
+            _ => value = again,
+        }
+    }
+    Err(Error::Contended { may_have_written: false })
+}
+
+/// Converts the reply to PTTL. A negative number stands for a key without a TTL, or without a value.
+fn ttl_of(milliseconds: i64) -> Option<Time> {
+    u64::try_from(milliseconds).ok().map(|milliseconds| Time(milliseconds.max(1).saturating_mul(1_000)))
+}
+
+/// Returns the node to which a redirection leads. The address in a redirection has no id, so the same node is asked again.
+fn redirection(connection: &mut Connection, access: &Access, request: &Request) -> Result<Attempt, Error> {
+    let map = SlotMap::fetch(connection, access)?;
+    if map.copies.is_none() {
+        return Err(hidden_nodes("reach the node of this key"));
+    }
+    if let Some(receiver) = map.migrating.get(&redis_keyslot(request.key.bytes())) {
+        return Ok(Attempt::Redirected { to: receiver.clone(), is_temporary: true });
+    }
+    let shard = map.shard_of(request.key).ok_or_else(|| refused(&connection.node, "no node serves this key"))?;
+    Ok(Attempt::Redirected { to: shard.nodes[0].clone(), is_temporary: false })
+}
+
+/// Returns E122 for a user of a cluster who knows only the node in the URL.
+fn hidden_nodes(purpose: &str) -> Error {
+    let message = format!("this user may not see the other nodes of the cluster, so kvsim cannot {purpose}");
+    error(ErrorCode::AccessDenied, message, "grant the user +cluster|nodes")
 }
 
 /// Sends a request to one node. A write then waits until `needed` nodes have it.
@@ -211,13 +294,8 @@ fn attempt(
         Reply::Error(why) if why.starts_with("ERR value is not an integer") => {
             return Err(Error::unchanged(request.key, Unchanged::NotANumber));
         }
-        Reply::Error(why) => {
-            let [kind @ ("MOVED" | "ASK"), _slot, address] = why.split(' ').collect::<Vec<_>>()[..] else {
-                return Err(connection.refusal(why));
-            };
-            let to = access.endpoint_at(&normalized(address, &connection.node));
-            return Ok(Attempt::Redirected { to, is_temporary: kind == "ASK" });
-        }
+        Reply::Error(why) if is_redirection(why) => return redirection(connection, access, request),
+        Reply::Error(why) => return Err(connection.refusal(why)),
         // Only the script answers with a list: the value that it has found, if any.
         Reply::Array(found) => {
             let found = found.first().and_then(bulk).map(|value| (value.into(), Version::ZERO));
@@ -291,8 +369,14 @@ fn wait_for_replicas(connection: &mut Connection, access: &Access, needed: usize
     Err(unconfirmed(&connection.node, why, true))
 }
 
+fn is_redirection(error: &str) -> bool {
+    error.starts_with("MOVED ") || error.starts_with("ASK ")
+}
+
 fn bulk(reply: &Reply) -> Option<&[u8]> {
     if let Reply::BulkString(bytes) = reply { Some(bytes) } else { None }
 }
 
 const MAX_REDIRECTIONS: usize = 5;
+/// The most times that a value is read again, while other clients write its key.
+const MAX_READS: usize = 100;

@@ -1,4 +1,6 @@
 //! A plain connection to one server. The cluster clients of other crates retry unseen, which would spoil a history.
+//!
+//! The plain connection of the `redis` crate would replace about 60 lines here, and add 30 crates to the build.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -6,8 +8,10 @@ use std::net::{TcpStream, ToSocketAddrs};
 use redis_protocol::resp2::decode::decode;
 pub use redis_protocol::resp2::types::OwnedFrame as Reply;
 
-use crate::api::Error;
-use crate::engine::adapter::{Access, Endpoint, Socket, denied, describe, refused, unconfirmed, unreachable};
+use crate::api::{Error, ErrorCode};
+use crate::engine::adapter::{
+    Access, Endpoint, Socket, denied, describe, error, refused, unconfirmed, unproven, unreachable,
+};
 
 /// A connection with one command at a time. After an error of [`Connection::send`] it must not be used again.
 pub struct Connection {
@@ -16,18 +20,61 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, and logs in if there is a password.
+    /// Connects, logs in if there is a password, and selects the database. At an advertised address, the server must
+    /// have the node's id.
     pub fn open(node: &Endpoint, access: &Access) -> Result<Connection, Error> {
         let stream = connect(&node.address, access).map_err(|failure| unreachable(node, describe(&failure)))?;
         let mut connection = Connection { node: node.clone(), stream };
+
+        // A server that tells its id to anybody is checked before it gets the password. Any other tells it only after.
+        let is_proven = node.is_named || connection.prove()?;
         if let Some(password) = &access.password {
             let login = ["AUTH", access.user.as_deref().unwrap_or("default"), password];
             // The reply is not shown, because a server that lacks the command repeats its arguments.
             if let Reply::Error(_) = connection.send(&login, false)? {
-                return Err(denied(node, "it does not accept the user or the password"));
+                return Err(if is_proven {
+                    denied(node, "it does not accept the user or the password")
+                } else {
+                    unproven(node)
+                });
+            }
+        }
+        if !is_proven && !connection.prove()? {
+            return Err(unproven(node));
+        }
+
+        if access.database != 0 {
+            match connection.send(&["SELECT", &access.database.to_string()], false)? {
+                Reply::Error(why) if why.starts_with("ERR") => {
+                    let message = format!("{} has no database {}: {why}", node.name, access.database);
+                    return Err(error(ErrorCode::Usage, message, "correct or omit the number at the end of the URL"));
+                }
+                Reply::Error(why) => return Err(connection.refusal(&why)),
+                _ => {}
             }
         }
         Ok(connection)
+    }
+
+    /// Returns true if the server has the node's id, and false if it does not tell its id. Any other id is an error.
+    fn prove(&mut self) -> Result<bool, Error> {
+        let text = |reply| if let Reply::BulkString(text) = reply { String::from_utf8(text).ok() } else { None };
+        // Cluster clients need the right to CLUSTER NODES anyway, but not that to CLUSTER MYID.
+        let nodes = self.send(&["CLUSTER", "NODES"], false)?;
+        let id = match text(nodes) {
+            Some(nodes) => {
+                let is_own = |line: &&str| line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"));
+                nodes.lines().find(is_own).and_then(|line| line.split(' ').next()).map(str::to_owned)
+            }
+            None => text(self.send(&["INFO"], false)?)
+                .filter(|info| field(info, "cluster_enabled") != Some("1"))
+                .and_then(|info| replication_id(&info, field(&info, "role")?)),
+        };
+        match id {
+            Some(id) if self.node.id.as_ref() == Some(&id) => Ok(true),
+            None => Ok(false),
+            Some(_) => Err(unproven(&self.node)),
+        }
     }
 
     /// Returns false if the server has closed the connection. A write that was sent on it would be indeterminate.
@@ -53,9 +100,24 @@ impl Connection {
 
     /// Like [`Connection::ask`], for a command that is answered with a text.
     pub fn text(&mut self, words: &[&str]) -> Result<String, Error> {
-        match self.ask(words)? {
-            Reply::BulkString(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
-            _ => Err(refused(&self.node, UNEXPECTED)),
+        self.text_if_allowed(words)?.ok_or_else(|| denied(&self.node, format!("it does not run {}", words.join(" "))))
+    }
+
+    /// Like [`Connection::ask`], but returns `None` if the user may not run the command, or the server lacks it.
+    pub fn ask_if_allowed(&mut self, words: &[&str]) -> Result<Option<Reply>, Error> {
+        match self.send(words, false)? {
+            Reply::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => Ok(None),
+            Reply::Error(why) => Err(self.refusal(&why)),
+            reply => Ok(Some(reply)),
+        }
+    }
+
+    /// Like [`Connection::ask_if_allowed`], for a command that is answered with a text.
+    pub fn text_if_allowed(&mut self, words: &[&str]) -> Result<Option<String>, Error> {
+        match self.ask_if_allowed(words)? {
+            Some(Reply::BulkString(text)) => Ok(Some(String::from_utf8_lossy(&text).into_owned())),
+            Some(_) => Err(refused(&self.node, UNEXPECTED)),
+            None => Ok(None),
         }
     }
 
@@ -63,6 +125,8 @@ impl Connection {
     pub fn refusal(&self, why: &str) -> Error {
         if why.starts_with("NOAUTH") || why.starts_with("NOPERM") {
             denied(&self.node, why)
+        } else if why.starts_with("READONLY") {
+            Error::Relayed(refused(&self.node, why).diagnostic().hint("send writes to its primary"))
         } else {
             refused(&self.node, why)
         }
@@ -94,6 +158,18 @@ impl Connection {
         }
         Err(io::Error::other("the reply is too large"))
     }
+}
+
+/// Returns the value of a line `name:value` in a reply to `INFO`.
+pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+/// Returns the id of a server outside a cluster that has a `role`, and the same data as the server that has sent `info`.
+///
+/// A primary draws the replication id, and its replicas take it over. So the role must tell them apart.
+pub fn replication_id(info: &str, role: &str) -> Option<String> {
+    Some(format!("{role} of {}", field(info, "master_replid")?))
 }
 
 /// Connects to the first of a host's addresses that accepts.

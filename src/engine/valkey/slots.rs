@@ -1,12 +1,15 @@
 //! A node's picture of its cluster: which primary serves each of the 16,384 hash slots, and which nodes replicate it.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::atomic::Ordering;
 
 use redis_protocol::redis_keyslot;
 
-use super::connection::Connection;
-use crate::api::Error;
-use crate::engine::adapter::{Access, Endpoint};
+use super::connection::{Connection, field, replication_id};
+use super::server::Server;
+use crate::api::{Error, ErrorCode};
+use crate::engine::adapter::{Access, Endpoint, error, locked, unproven};
 use crate::types::Key;
 
 pub const SLOTS: u16 = 16_384;
@@ -18,6 +21,10 @@ pub struct SlotMap {
     pub shards: Vec<Shard>,
     /// True if the node serves requests: it reaches most primaries, and every slot has one.
     pub is_ok: bool,
+    /// The number of nodes that should hold a key. `None` if the user may not see the other nodes.
+    pub copies: Option<usize>,
+    /// The slots that the node is handing over key by key, each with its receiver.
+    pub migrating: BTreeMap<u16, Endpoint>,
 }
 
 /// A primary with its slots and its replicas.
@@ -29,36 +36,119 @@ pub struct Shard {
 }
 
 impl SlotMap {
-    /// Asks a node. A server that is not in cluster mode counts as one shard.
+    /// Asks a node, and tells the session what it has learned. A server that is not in cluster mode counts as one shard.
     pub fn fetch(connection: &mut Connection, access: &Access) -> Result<SlotMap, Error> {
-        let info = connection.text(&["INFO"])?;
-        if field(&info, "cluster_enabled") != Some("1") {
-            let Some((host, port)) = field(&info, "master_host").zip(field(&info, "master_port")) else {
-                return Ok(SlotMap::of_server(&info, &connection.node, access));
+        let server = Server::ask(connection)?;
+        let asked = &connection.node.clone();
+        let map = if server.is_cluster {
+            let nodes = connection.text_if_allowed(&["CLUSTER", "NODES"])?;
+            let state = connection.text_if_allowed(&["CLUSTER", "INFO"])?;
+            let is_ok = state.is_none_or(|state| field(&state, "cluster_state") == Some("ok"));
+            let parse = |nodes: String| SlotMap::parse(&nodes, asked, &access.endpoints());
+            SlotMap { is_ok, ..nodes.map_or_else(|| SlotMap::alone(asked), parse) }
+        } else {
+            match &server.info {
+                Some(info) if server.is_replica == Some(true) => SlotMap::of_replica(info, asked, access)?,
+                Some(info) => SlotMap::of_primary(info, asked),
+                None => SlotMap::alone(asked),
+            }
+        };
+
+        access.copies.fetch_max(map.copies.unwrap_or(0), Ordering::Relaxed);
+        if asked.is_named && map.copies.is_some() {
+            let primaries = match &map.shards[..] {
+                [shard] => format!("its primary {}", shard.nodes[0].name),
+                _ => "the primaries of its cluster".to_owned(),
             };
-            // A replica takes no writes, and does not know the other replicas.
-            let primary = access.endpoint_at(&join(host, port));
-            let info = Connection::open(&primary, access)?.text(&["INFO"])?;
-            return Ok(SlotMap::of_server(&info, &primary, access));
+            let detour = format!("{} is a replica: writes and reads go to {primaries}", asked.address);
+            *locked(&access.detour) = (server.is_replica == Some(true)).then_some(detour);
         }
-        let is_ok = field(&connection.text(&["CLUSTER", "INFO"])?, "cluster_state") == Some("ok");
-        let nodes = connection.text(&["CLUSTER", "NODES"])?;
-        Ok(SlotMap { is_ok, ..SlotMap::parse(&nodes, &connection.node, access) })
+        Ok(map)
     }
 
-    fn of_server(info: &str, server: &Endpoint, access: &Access) -> SlotMap {
+    /// Returns the picture of a node that does not tell of the others.
+    pub fn alone(node: &Endpoint) -> SlotMap {
+        SlotMap { copies: None, ..SlotMap::of_shard(vec![node.clone()]) }
+    }
+
+    fn of_shard(nodes: Vec<Endpoint>) -> SlotMap {
+        let copies = Some(nodes.len());
+        let shards = vec![Shard { slots: vec![0..=SLOTS - 1], nodes: nodes.clone() }];
+        SlotMap { members: nodes, shards, is_ok: true, copies, migrating: BTreeMap::new() }
+    }
+
+    fn of_primary(info: &str, primary: &Endpoint) -> SlotMap {
+        let mut nodes = vec![Endpoint { id: replication_id(info, "master"), ..primary.clone() }];
         // A line such as `slave0:ip=10.0.0.2,port=6379,state=online`.
         let replica = |number| {
             let (host, rest) = field(info, &format!("slave{number}"))?.strip_prefix("ip=")?.split_once(",port=")?;
-            Some(access.endpoint_at(&join(host, rest.split(',').next()?)))
+            Some((host, rest.split(',').next()?))
         };
-        let nodes: Vec<Endpoint> = std::iter::once(server.clone()).chain((0..).map_while(replica)).collect();
-        SlotMap { members: nodes.clone(), shards: vec![Shard { slots: vec![0..=SLOTS - 1], nodes }], is_ok: true }
+        // A client that only fetches a backup has no port.
+        for (host, port) in (0..).map_while(replica).filter(|(_, port)| *port != "0") {
+            let address = join(host, port);
+            // Replicas share their id, so of those at one address only the first can be told from the others.
+            let id = replication_id(info, "slave").filter(|_| nodes[1..].iter().all(|node| node.address != address));
+            nodes.push(advertised(address, id, &nodes));
+        }
+        SlotMap::of_shard(nodes)
     }
 
-    /// Parses the reply of the node `asked` to `CLUSTER NODES`.
-    fn parse(text: &str, asked: &Endpoint, access: &Access) -> SlotMap {
-        let lines: Vec<NodeLine> = text.lines().filter_map(|line| NodeLine::parse(line, asked, access)).collect();
+    /// A replica takes no writes, and does not know the other replicas. So its primary is asked.
+    fn of_replica(info: &str, replica: &Endpoint, access: &Access) -> Result<SlotMap, Error> {
+        let [host, port, own_port] =
+            ["master_host", "master_port", "tcp_port"].map(|name| field(info, name).unwrap_or(""));
+        let id = replication_id(info, "master");
+        let known = access.endpoints().into_iter().find(|node| node.id == id);
+        let primary = known.unwrap_or_else(|| advertised(join(host, port), id, std::slice::from_ref(replica)));
+        let mut connection = match Connection::open(&primary, access) {
+            Err(failure)
+                if failure.code() == ErrorCode::NodeState && field(info, "master_link_status") != Some("up") =>
+            {
+                let message = format!("{} is a replica that has not synchronized with its primary", replica.name);
+                return Err(error(
+                    ErrorCode::NoLeader,
+                    message,
+                    "wait until it has, or give --connect the primary's address",
+                ));
+            }
+            opened => opened?,
+        };
+        let primary_info = connection.text(&["INFO"])?;
+        if field(&primary_info, "role") != Some("master") {
+            return Err(unproven(&primary));
+        }
+
+        // The primary may know this replica by another host, and does not list it while their link is down.
+        let mut nodes = SlotMap::of_primary(&primary_info, &primary).members;
+        let own_port = format!(":{own_port}");
+        let at_address = (1..nodes.len()).find(|at| nodes[*at].address == replica.address);
+        let listed = at_address.or_else(|| (1..nodes.len()).find(|at| nodes[*at].address.ends_with(&own_port)));
+        let itself = Endpoint { id: replication_id(info, "slave"), ..replica.clone() };
+        match listed {
+            Some(at)
+                if at_address.is_some() || nodes[at + 1..].iter().all(|node| !node.address.ends_with(&own_port)) =>
+            {
+                nodes[at] = Endpoint { name: nodes[at].name.clone(), ..itself };
+            }
+            _ if field(info, "master_link_status") != Some("up") => nodes.push(itself),
+            // It is one of those listed. It stays a member, because the URL must remain the session's first contact.
+            _ => return Ok(SlotMap { members: [&nodes[..], &[itself]].concat(), ..SlotMap::of_shard(nodes) }),
+        }
+        Ok(SlotMap::of_shard(nodes))
+    }
+
+    /// Parses the reply of the node `asked` to `CLUSTER NODES`. The `known` nodes keep their names.
+    fn parse(text: &str, asked: &Endpoint, known: &[Endpoint]) -> SlotMap {
+        let mut taken = [known, std::slice::from_ref(asked)].concat();
+        let mut lines = Vec::new();
+        for line in text.lines() {
+            if let Some(line) = NodeLine::parse(line, asked, &taken) {
+                taken.push(line.endpoint.clone());
+                lines.push(line);
+            }
+        }
+
         let shard = |primary: &NodeLine| {
             let replicas = lines.iter().filter(|line| line.primary == primary.id);
             let mut nodes: Vec<Endpoint> = replicas.map(|line| line.endpoint.clone()).collect();
@@ -68,7 +158,23 @@ impl SlotMap {
         };
         let mut shards: Vec<Shard> = lines.iter().filter(|line| !line.slots.is_empty()).map(shard).collect();
         shards.sort_by_key(|shard| *shard.slots[0].start());
-        SlotMap { members: lines.into_iter().map(|line| line.endpoint).collect(), shards, is_ok: false }
+
+        // A primary that has been replaced is listed without its shard. It still counts, or a level would shrink.
+        let replaced = lines.iter().filter(|line| line.is_down && line.primary == "-" && line.slots.is_empty()).count();
+        let sizes = || shards.iter().map(|shard| shard.nodes.len());
+        let mean = (sizes().sum::<usize>() + replaced).div_ceil(shards.len().max(1));
+        let copies = Some(sizes().max().unwrap_or(1).max(mean));
+
+        let receiver =
+            |(slot, id): &(u16, &str)| Some((*slot, lines.iter().find(|line| line.id == *id)?.endpoint.clone()));
+        let migrating = lines.iter().flat_map(|line| &line.migrating).filter_map(receiver).collect();
+        let members = lines.iter().map(|line| line.endpoint.clone()).collect();
+        SlotMap { members, shards, is_ok: false, copies, migrating }
+    }
+
+    /// Returns a node of the session with its present id. A replication id changes, for example with a restart.
+    pub fn current<'a>(&'a self, node: &'a Endpoint) -> &'a Endpoint {
+        self.members.iter().find(|member| member.name == node.name && !node.is_named).unwrap_or(node)
     }
 
     pub fn shard_of(&self, key: &Key) -> Option<&Shard> {
@@ -95,33 +201,62 @@ struct NodeLine<'a> {
     endpoint: Endpoint,
     /// The id of the node that it replicates, or `-`.
     primary: &'a str,
+    is_down: bool,
     slots: Vec<RangeInclusive<u16>>,
+    /// The slots that it is handing over, each with the id of its receiver.
+    migrating: Vec<(u16, &'a str)>,
 }
 
 impl<'a> NodeLine<'a> {
     /// Returns `None` for a node that is not a member yet.
-    fn parse(line: &'a str, asked: &Endpoint, access: &Access) -> Option<NodeLine<'a>> {
-        let words: Vec<&str> = line.split(' ').collect();
+    fn parse(line: &'a str, asked: &Endpoint, known: &[Endpoint]) -> Option<NodeLine<'a>> {
+        let words: Vec<&'a str> = line.split(' ').collect();
         let [id, address, flags, primary, _ping, _pong, _epoch, _link, slots @ ..] = &words[..] else { return None };
         if flags.contains("handshake") {
             return None;
         }
 
-        let address = address.split('@').next()?;
-        // A node that has met no other does not know its own address.
-        let is_own = flags.contains("myself") && address.starts_with(':');
-        let endpoint = if is_own { asked.clone() } else { access.endpoint_at(&normalized(address, asked)) };
+        let address = normalized(address.split('@').next()?, asked);
+        // The nodes that kvsim has started are known by their addresses. Behind a load balancer, the URL can lead to
+        // another node than before, so the name of the `asked` one is not given twice.
+        let is_it = |node: &&Endpoint| match &node.id {
+            Some(known_id) => known_id == id,
+            None => node.address == address,
+        };
+        let endpoint = match known.iter().filter(|node| node.name != asked.name).find(is_it) {
+            _ if flags.contains("myself") => Endpoint { id: Some((*id).to_owned()), ..asked.clone() },
+            Some(node) if node.is_named => node.clone(),
+            Some(node) => Endpoint { address, ..node.clone() },
+            None => advertised(address, Some((*id).to_owned()), known),
+        };
         // A slot that is being moved is listed once more, in brackets. That does not parse, and is left out.
         let range = |word: &&str| {
             let (first, last) = word.split_once('-').unwrap_or((word, word));
             Some(first.parse().ok()?..=last.parse().ok()?)
         };
-        Some(NodeLine { id, endpoint, primary, slots: slots.iter().filter_map(range).collect() })
+        let handover = |word: &&'a str| {
+            let (slot, receiver) = word.strip_prefix('[')?.strip_suffix(']')?.split_once("->-")?;
+            Some((slot.parse().ok()?, receiver))
+        };
+        let migrating = slots.iter().filter_map(handover).collect();
+        let slots = slots.iter().filter_map(range).collect();
+        Some(NodeLine { id, endpoint, primary, is_down: flags.contains("fail"), slots, migrating })
     }
 }
 
+/// Returns a node that must prove its `id`. It is named after its address, with a number if one of the `others` is too.
+fn advertised(address: String, id: Option<String>, others: &[Endpoint]) -> Endpoint {
+    let mut name = address.clone();
+    let mut number = 1;
+    while others.iter().any(|other| other.name == name) {
+        number += 1;
+        name = format!("{address}-{number}");
+    }
+    Endpoint { name, address, id, is_named: false }
+}
+
 /// Returns an address that the node `asked` has named, as `HOST:PORT`. An empty host stands for its own.
-pub fn normalized(address: &str, asked: &Endpoint) -> String {
+fn normalized(address: &str, asked: &Endpoint) -> String {
     match (address.rsplit_once(':'), asked.address.rsplit_once(':')) {
         (Some(("", port)), Some((own_host, _))) => format!("{own_host}:{port}"),
         (Some((host, port)), _) => join(host, port),
@@ -133,15 +268,9 @@ fn join(host: &str, port: &str) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Returns the value of a line `name:value` in a reply to `INFO`.
-pub fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Time;
 
     #[test]
     fn cluster_nodes_are_grouped_into_shards() {
@@ -152,13 +281,40 @@ a :7001@17001 myself,master - 0 0 1 connected 0-99 101-8191
 d 10.0.0.4:7004@17004 handshake - 0 0 0 connected
 e 10.0.0.5:7005@17005 master,fail - 0 0 0 disconnected
 ";
-        let asked = Endpoint { name: "asked".to_owned(), address: "db:7001".to_owned() };
-        let map = SlotMap::parse(text, &asked, &Access::new(Time::SECOND));
+        let asked = Endpoint::named("asked", "db:7001");
+        let map = SlotMap::parse(text, &asked, &[]);
         assert_eq!(map.members.len(), 4);
         // The slots of these keys are 7,092 and 12,182.
         let replicas = |key| map.shard_of(&Key::new(key).unwrap()).unwrap().names();
         assert_eq!(replicas("apple"), ["asked"]);
         assert_eq!(replicas("foo"), ["[::1]:7002", "10.0.0.3:7003"]);
         assert_eq!(map.slots_of("asked").len(), 8_191);
+        assert_eq!(map.migrating[&5].name, "asked");
+    }
+
+    #[test]
+    fn nodes_at_one_address_stay_apart() {
+        let text = "\
+a localhost:7001@1 master - 0 0 1 connected 0-99
+b localhost:7001@1 myself,master - 0 0 2 connected 100-199
+c localhost:7001@1 master - 0 0 3 connected 200-16383
+";
+        let map = SlotMap::parse(text, &Endpoint::named("localhost:7001", "localhost:7001"), &[]);
+        let nodes = Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.is_named)));
+        assert_eq!(nodes, [("localhost:7001-2", false), ("localhost:7001", true), ("localhost:7001-3", false)]);
+    }
+
+    #[test]
+    fn replaced_primary_counts_as_a_copy() {
+        let text = "a :1@1 myself,master - 0 0 2 connected 0-16383\nb db:2@1 master,fail - 0 0 1 disconnected";
+        assert_eq!(SlotMap::parse(text, &Endpoint::named("a", "db:1"), &[]).copies, Some(2));
+    }
+
+    #[test]
+    fn backup_client_is_no_replica() {
+        let info = "master_replid:7\nslave0:ip=a,port=0,state=online\nslave1:ip=a,port=1,x\nslave2:ip=a,port=1,x";
+        let map = SlotMap::of_primary(info, &Endpoint::named("p", "p:1"));
+        let nodes = Vec::from_iter(map.members.iter().map(|node| (&*node.name, node.id.as_deref())));
+        assert_eq!(nodes, [("p", Some("master of 7")), ("a:1", Some("slave of 7")), ("a:1-2", None)]);
     }
 }

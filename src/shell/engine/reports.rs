@@ -36,7 +36,9 @@ pub fn nodes(cluster: &mut EngineCluster) -> Response {
     let row = |node: &EngineNode| [identity(node), vec![Figure::words("address", "address", &node.address)]].concat();
     let up = nodes.iter().filter(|node| node.state == "up").count();
     let headline = format!("{}: {up} of {} up", title(cluster), plural(nodes.len(), "node"));
-    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::new())
+    let remark = "unproven: from here, the advertised address may lead to another server, so kvsim sends it no key";
+    let remarks = nodes.iter().any(|node| node.state == "unproven").then(|| remark.to_owned());
+    table(headline, "nodes", nodes.iter().map(row).collect(), Vec::from_iter(remarks))
 }
 
 /// Answers `show` and `stats`.
@@ -51,18 +53,21 @@ pub fn load(cluster: &mut EngineCluster) -> Response {
         let figure = |field, heading, number: Option<u64>, text: fn(u64) -> String| {
             Figure::new(field, heading, number, number.map_or("?".to_owned(), text))
         };
-        let copies = figure("keys", "copies", node.report.map(|(_, keys, _)| keys), grouped);
-        [identity(node), vec![copies, figure("bytes", size, node.report.map(|(.., size)| size), bytes)]].concat()
+        let copies = figure("keys", "copies", node.keys, grouped);
+        [identity(node), vec![copies, figure("bytes", size, node.bytes, bytes)]].concat()
     };
 
-    let reports: Vec<u64> = nodes.iter().filter_map(|node| Some(node.report?.1)).collect();
-    let headline = format!("{} on {}", counted(reports.iter().sum(), "copy"), plural(reports.len(), "node"));
+    let reports: Vec<u64> = nodes.iter().filter_map(|node| node.keys).collect();
+    let headline = if reports.is_empty() {
+        "the number of copies is unknown: no node has told it".to_owned()
+    } else {
+        format!("{} on {}", counted(reports.iter().sum(), "copy"), plural(reports.len(), "node"))
+    };
     table(headline, "nodes", nodes.iter().map(row).collect(), Vec::new())
 }
 
 fn identity(node: &EngineNode) -> Vec<Figure> {
-    let role = node.report.map(|(role, ..)| role);
-    let role = Figure::new("role", "role", role, role.unwrap_or("?"));
+    let role = Figure::new("role", "role", node.role, node.role.unwrap_or("?"));
     vec![Figure::words("id", "node", &node.name), Figure::words("state", "state", node.state), role]
 }
 

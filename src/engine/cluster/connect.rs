@@ -1,0 +1,128 @@
+//! The start of a session on a cluster that somebody else runs.
+
+use super::{EngineCluster, EngineSettings, new_history};
+use crate::api::{Error, ErrorCode};
+use crate::engine::EngineUrl;
+use crate::engine::adapter::{Access, Endpoint, NodeView, error, locked};
+use crate::engine::process::KeyCleaner;
+use crate::types::Time;
+use crate::types::clock::boot_id;
+use crate::types::clock::time::MonotonicClock;
+
+impl EngineCluster {
+    /// Connects to a running cluster, and finds its other nodes. `login` is a user and a password, for a URL without them.
+    pub fn connect(
+        url: &EngineUrl,
+        login: (Option<String>, Option<String>),
+        settings: &EngineSettings,
+    ) -> Result<EngineCluster, Error> {
+        let user = url.user.clone().or(login.0);
+        // A user may need no password. Without a login, the requests would run as the default user.
+        let password = url.password.clone().or(login.1).or(user.as_ref().map(|_| String::new()));
+        let (uses_tls, database) = (url.uses_tls, url.database);
+        let access = Access { user, password, uses_tls, database, ..Access::new(settings.timeout) };
+        let mut cluster = EngineCluster::new(url.kind, access, settings)?;
+
+        let mut views = Vec::new();
+        let mut silent = Vec::new();
+        for address in &url.addresses {
+            match cluster.first_view(address) {
+                Ok(view) => views.push(view),
+                Err(failure) => silent.push((address, failure)),
+            }
+        }
+        let Some(first) = views.first() else {
+            return Err(silent.into_iter().next().map_or(Error::NoNodes, |(_, failure)| with_advice(failure)));
+        };
+
+        let mut members = merged_members(&views)?;
+        // A member of the URL that is down now may be the only one that is up later.
+        for (address, _) in silent {
+            if let Some(member) = members.iter_mut().find(|member| member.address == *address) {
+                member.is_named = true;
+            }
+        }
+        members.sort_by_key(|member| !member.is_named);
+        *locked(&cluster.access.endpoints) = members;
+        cluster.version = first.version.clone().unwrap_or_else(|| "(version unknown)".to_owned());
+        cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
+        cluster.history = new_history(&cluster.prefix);
+        cluster.url = Some(url.clone());
+        Ok(cluster)
+    }
+
+    /// Asks the server at an address of the URL. A new replica gets some time to learn the id of its primary.
+    fn first_view(&mut self, address: &str) -> Result<NodeView, Error> {
+        let clock = MonotonicClock::start();
+        loop {
+            match self.client.view(&Endpoint::named(address, address)) {
+                Err(failure) if failure.code() == ErrorCode::NoLeader && clock.now() < MAX_FIRST_SYNC => {
+                    self.retry.pause()
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns a sentence that says where requests go, once, when the URL has turned out to name a replica.
+    pub fn take_detour(&mut self) -> Option<String> {
+        let detour = locked(&self.access.detour).clone();
+        if self.url.is_none() || detour == self.announced_detour {
+            return None;
+        }
+        self.announced_detour.clone_from(&detour);
+        detour
+    }
+
+    /// Call it before the first write of a key with the prefix.
+    pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
+        let Some(url) = self.url.as_ref().filter(|_| !self.is_prefix_used) else { return Ok(()) };
+        // Other errors pass: a cluster that is down now can serve again before the session ends.
+        if let Err(failure) = self.client.check_can_scan(&self.prefix)
+            && failure.code() == ErrorCode::AccessDenied
+        {
+            return Err(Error::Relayed(failure.diagnostic().context("kvsim could not remove its own keys afterwards")));
+        }
+
+        self.is_prefix_used = true;
+        let timeout = format!("{}us", self.access.timeout.0);
+        let arguments = ["--connect", &url.to_string(), "--timeout", &timeout, "--remove-prefix", &self.prefix];
+        let login = [("KVSIM_USER", &self.access.user), ("KVSIM_PASSWORD", &self.access.password)];
+        let variables = login.map(|(name, value)| (name, value.as_deref().unwrap_or_default()));
+        // Windows has no such shell. There, only an orderly end removes the keys.
+        self.key_cleaner = KeyCleaner::schedule(&arguments, &variables).ok();
+        Ok(())
+    }
+}
+
+/// Returns the members in the first of the `views`, each at its address in the URL if it has one.
+fn merged_members(views: &[NodeView]) -> Result<Vec<Endpoint>, Error> {
+    let mut members = views.first().map(|view| view.members.clone()).unwrap_or_default();
+    for named in views.iter().skip(1).flat_map(|view| &view.members).filter(|member| member.is_named) {
+        match members.iter_mut().find(|member| member.id == named.id) {
+            Some(member) if member.is_named => {}
+            Some(member) => member.clone_from(named),
+            None => {
+                let message = format!("{} is not in the same cluster as the URL's earlier addresses", named.address);
+                return Err(error(ErrorCode::Usage, message, "list the members of one cluster only"));
+            }
+        }
+    }
+    Ok(members)
+}
+
+fn with_advice(failure: Error) -> Error {
+    let hint = match failure.code() {
+        _ if failure.diagnostic().message.contains("certificate") => {
+            "use the host that its certificate names, and set SSL_CERT_FILE to that of its authority"
+        }
+        ErrorCode::NoAnswer | ErrorCode::Timeout | ErrorCode::Unavailable => {
+            "check the URL, and that the server is running"
+        }
+        _ => return failure,
+    };
+    Error::Relayed(failure.diagnostic().hint(hint))
+}
+
+/// By default, a primary waits 5 s before it sends its data to a new replica.
+const MAX_FIRST_SYNC: Time = Time(10_000_000);

@@ -1,0 +1,116 @@
+//! Requests to the JSON gateways of the members.
+//!
+//! The password goes only to a named member. Any other gets the token of that login, and only once it has shown the ids of
+//! the cluster and of the member.
+
+use std::sync::Arc;
+
+use serde_json::{Value as Json, json};
+use ureq::Agent;
+
+use super::number;
+use crate::api::{Error, ErrorCode};
+use crate::engine::adapter::{Access, Endpoint, PreferredNode, denied, no_response, refused, unconfirmed, unproven};
+use crate::remote::peer_config;
+
+pub struct Gateway {
+    pub access: Arc<Access>,
+    agent: Agent,
+    /// The proof of the login, once there is one.
+    token: Option<String>,
+}
+
+impl Gateway {
+    pub fn new(access: Arc<Access>) -> Gateway {
+        let config = peer_config(access.timeout());
+        #[cfg(feature = "tls")]
+        let config = if access.uses_tls { config.tls_config(crate::engine::tls::http_config()) } else { config };
+        Gateway { agent: config.build().into(), access, token: None }
+    }
+
+    /// Returns the start of the nodes' URLs.
+    pub fn scheme(&self) -> &'static str {
+        if self.access.uses_tls { "https://" } else { "http://" }
+    }
+
+    /// Posts a request, after a login if there is a password.
+    pub fn post(&mut self, node: &Endpoint, path: &str, body: &Json, is_write: bool) -> Result<Json, Error> {
+        // The agent may open a new connection at any time, so the ids are checked before each request.
+        if !node.is_named {
+            self.check_ids(node)?;
+        }
+        let Some(password) = &self.access.password else { return self.send(node, path, body, None, is_write) };
+        if let Some(token) = &self.token {
+            match self.send(node, path, body, Some(token), is_write) {
+                // A token expires. The request was refused, so it can be sent again.
+                Err(error) if error.code() == ErrorCode::AccessDenied => self.token = None,
+                result => return result,
+            }
+        }
+
+        let login = json!({ "name": self.access.user.as_deref().unwrap_or("root"), "password": password });
+        let log_in = |node: &Endpoint| self.send(node, LOGIN, &login, None, false);
+        let reply = PreferredNode(0).send(&self.access, Some(node).filter(|node| node.is_named), log_in)?;
+        self.token = reply["token"].as_str().map(str::to_owned);
+        self.send(node, path, body, self.token.as_deref(), is_write)
+    }
+
+    /// Posts a request that changes nothing. Returns `None` if a user is given, and is denied it.
+    pub fn post_if_allowed(&mut self, node: &Endpoint, path: &str, body: &Json) -> Result<Option<Json>, Error> {
+        match self.post(node, path, body, false) {
+            Err(error) if error.code() == ErrorCode::AccessDenied && self.access.password.is_some() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// An empty transaction needs neither a login nor a quorum, and its reply has the ids.
+    fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
+        match self.send(node, "kv/txn", &json!({}), None, false) {
+            Ok(reply) if node.id == Some(member_id(&reply["header"], &reply["header"]["member_id"])) => Ok(()),
+            Err(error) if error.code() != ErrorCode::AccessDenied => Err(error),
+            _ => Err(unproven(node)),
+        }
+    }
+
+    fn send(
+        &self,
+        node: &Endpoint,
+        path: &str,
+        body: &Json,
+        token: Option<&str>,
+        is_write: bool,
+    ) -> Result<Json, Error> {
+        let mut request = self.agent.post(format!("{}{}/v3/{path}", self.scheme(), node.address));
+        if let Some(token) = token {
+            request = request.header("authorization", token);
+        }
+        let lost = |failure| no_response(node, &failure, is_write);
+        let (head, mut body) = request.send(body.to_string()).map_err(lost)?.into_parts();
+        let bytes = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec().map_err(lost)?;
+
+        let reply: Json = serde_json::from_slice(&bytes).unwrap_or_default();
+        if head.status.is_success() && reply["header"].is_object() {
+            return Ok(reply);
+        }
+        let why = reply["message"].as_str().unwrap_or("the response is not one of etcd");
+        // These gRPC codes rule out an effect. After any other, even after "database space exceeded", it may be stored.
+        Err(match reply["code"].as_u64() {
+            Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
+            Some(INVALID_ARGUMENT) if path == LOGIN || why.ends_with("user name is empty") => denied(node, why),
+            Some(INVALID_ARGUMENT) => refused(node, why),
+            _ => unconfirmed(node, why, is_write),
+        })
+    }
+}
+
+/// Returns the id of a `member` of the cluster that the `header` of a reply names.
+pub fn member_id(header: &Json, member: &Json) -> String {
+    format!("{:x} of {:x}", number(member), number(&header["cluster_id"]))
+}
+
+const LOGIN: &str = "auth/authenticate";
+const INVALID_ARGUMENT: u64 = 3;
+const PERMISSION_DENIED: u64 = 7;
+const UNAUTHENTICATED: u64 = 16;
+/// The limit of a response: room for the largest value, or for a page of keys.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;

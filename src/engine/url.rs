@@ -1,0 +1,163 @@
+//! The URL of `--connect`, in the forms that the stores' own clients take.
+//!
+//! It may hold a password. So no error repeats the text, and the URL is displayed without its login.
+
+use std::fmt;
+
+use percent_encoding::percent_decode_str;
+
+use super::EngineKind;
+
+/// A cluster that somebody else runs, such as `redis://USER:PASSWORD@HOST:PORT/0` or `etcd://HOST:PORT,HOST:PORT`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct EngineUrl {
+    pub(super) kind: EngineKind,
+    /// `HOST:PORT` of one node, or of several members of etcd.
+    pub(super) addresses: Vec<String>,
+    pub(super) uses_tls: bool,
+    pub(super) database: u32,
+    pub(super) user: Option<String>,
+    pub(super) password: Option<String>,
+}
+
+impl EngineUrl {
+    /// Parses a URL. Without a port it takes the engine's usual one.
+    pub fn parse(text: &str) -> Result<EngineUrl, &'static str> {
+        let (scheme, rest) = text.split_once("://").ok_or(FORM)?;
+        let (kind, usual_port) = match scheme {
+            "etcd" | "etcds" | "http" | "https" => (EngineKind::Etcd, 2379),
+            "valkey" | "valkeys" => (EngineKind::Valkey, 6379),
+            "redis" | "rediss" => (EngineKind::Redis, 6379),
+            _ => return Err(FORM),
+        };
+        let uses_tls = ["etcds", "https", "valkeys", "rediss"].contains(&scheme);
+        if uses_tls && !cfg!(feature = "tls") {
+            return Err("this build has no TLS: use a release, or cargo install --locked --path . --features tls");
+        }
+
+        let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
+        // Otherwise the end of a query could pass for the host.
+        if login.contains('?') {
+            return Err("write ? as %3F in a password, and @ as %40 in a query");
+        }
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+
+        let (addresses, database) = if kind == EngineKind::Etcd {
+            let repeated = format!("{scheme}://");
+            let members = rest.split(',').map(|member| member.strip_prefix(&repeated).unwrap_or(member));
+            let addresses = members.map(|member| address(member.strip_suffix('/').unwrap_or(member), usual_port));
+            (addresses.collect::<Result<_, _>>()?, "")
+        } else {
+            let (server, database) = rest.split_once('/').unwrap_or((rest, ""));
+            (vec![address(server, usual_port)?], database)
+        };
+        let database = match database_in(query)?.unwrap_or(database) {
+            "" => 0,
+            _ if kind == EngineKind::Etcd => return Err("etcd has no databases"),
+            number => number.parse().map_err(|_| "expected the number of a database, as in redis://HOST:PORT/0")?,
+        };
+        Ok(EngineUrl { kind, addresses, uses_tls, database, user: decoded(user)?, password: decoded(password)? })
+    }
+}
+
+impl fmt::Display for EngineUrl {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}{}://{}", self.kind.name(), if self.uses_tls { "s" } else { "" }, self.addresses.join(","))?;
+        if self.database != 0 {
+            write!(out, "/{}", self.database)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for EngineUrl {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, out)
+    }
+}
+
+/// Returns `HOST:PORT`.
+fn address(text: &str, usual_port: u16) -> Result<String, &'static str> {
+    // An IPv6 address has colons of its own, inside brackets.
+    let (host, port) = match text.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')) {
+        Some((host, port)) => (host, port.parse::<u16>().map_err(|_| FORM)?),
+        None => (text, usual_port),
+    };
+    let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_[]:".contains(c));
+    if is_host && port > 0 { Ok(format!("{host}:{port}")) } else { Err(FORM) }
+}
+
+/// Returns the value of `db`. It passes over the options that only tune another client, and refuses the rest: to ignore
+/// `ssl=true` would send the password in the clear.
+fn database_in(query: &str) -> Result<Option<&str>, &'static str> {
+    let mut database = None;
+    for option in query.split('&').filter(|option| !option.is_empty()) {
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("db", number) => database = Some(number),
+            (name, _) if name.to_ascii_lowercase().contains("timeout") || TUNING.contains(&name) => {}
+            _ => return Err("kvsim does not know an option after the ?: omit it; for TLS, use rediss:// and so on"),
+        }
+    }
+    Ok(database)
+}
+
+/// Returns a user or a password, unless it is empty.
+fn decoded(text: &str) -> Result<Option<String>, &'static str> {
+    let text = percent_decode_str(text).decode_utf8().map_err(|_| "the user and the password must be UTF-8")?;
+    Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
+}
+
+const FORM: &str = "expected etcd://HOST:PORT, valkey://HOST:PORT or redis://HOST:PORT; with TLS, etcds:// and so on";
+/// Options of redis-py, go-redis and ioredis that change neither the server nor the data.
+const TUNING: [&str; 10] = [
+    "client_name",
+    "decode_responses",
+    "encoding",
+    "family",
+    "health_check_interval",
+    "max_connections",
+    "max_retries",
+    "pool_size",
+    "protocol",
+    "socket_keepalive",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usual_forms_are_understood() {
+        for (text, shown) in [
+            ("etcd://db.example.org", "etcd://db.example.org:2379"),
+            ("http://a:1/,http://b:2,c", "etcd://a:1,b:2,c:2379"),
+            ("valkey://10.0.0.1:7000/", "valkey://10.0.0.1:7000"),
+            ("redis://[::1]/0", "redis://[::1]:6379"),
+            ("redis://me:secret@a/3?protocol=3&socket_timeout=5", "redis://a:6379/3"),
+            ("redis://a?db=4", "redis://a:6379/4"),
+        ] {
+            let url = EngineUrl::parse(text).unwrap();
+            assert_eq!([url.to_string(), format!("{url:?}")], [shown; 2]);
+            assert_eq!(EngineUrl::parse(shown).unwrap().to_string(), shown);
+        }
+    }
+
+    #[test]
+    fn login_is_decoded() {
+        let login = |text| EngineUrl::parse(text).map(|url| [url.user, url.password]).unwrap();
+        assert_eq!(login("redis://me@a"), [Some("me".to_owned()), None]);
+        assert_eq!(login("redis://:p%3F:/@x@a/1"), [None, Some("p?:/@x".to_owned())]);
+    }
+
+    #[test]
+    fn invalid_url_is_refused() {
+        let hosts =
+            ["", "etcd", "etcd://", "ftp://a:1", "redis://a:0", "redis://a:x", "redis://a,b", "http://a,https://b"];
+        let rests = ["redis://a/x", "etcd://a/3", "etcd://a?db=1", "redis://a?ssl=true", "redis://a?password=x@y"];
+        for wrong in hosts.into_iter().chain(rests) {
+            assert!(EngineUrl::parse(wrong).is_err(), "{wrong}");
+        }
+        assert_eq!(EngineUrl::parse("rediss://a").is_ok(), cfg!(feature = "tls"));
+    }
+}

@@ -1,0 +1,51 @@
+//! What a server tells about itself. `INFO` counts as dangerous, so many users may not run it. All may run `HELLO`.
+
+use super::connection::{Connection, Reply, field};
+use crate::api::Error;
+use crate::engine::adapter::unsupported;
+
+pub struct Server {
+    /// The reply to `INFO`.
+    pub info: Option<String>,
+    pub version: Option<String>,
+    pub is_cluster: bool,
+    pub is_replica: Option<bool>,
+}
+
+impl Server {
+    /// Asks a server. A Sentinel is an error.
+    pub fn ask(connection: &mut Connection) -> Result<Server, Error> {
+        let info = connection.text_if_allowed(&["INFO"])?;
+        let (mode, version, role) = match &info {
+            Some(info) => {
+                // Valkey also reports the version of Redis that it is compatible with.
+                let either = |valkey, redis| field(info, valkey).or(field(info, redis)).map(str::to_owned);
+                let role = field(info, "role").map(str::to_owned);
+                (either("server_mode", "redis_mode"), either("valkey_version", "redis_version"), role)
+            }
+            None => {
+                let hello = connection.ask_if_allowed(&["HELLO", "2"])?;
+                let entry = |name| entry(hello.as_ref()?, name);
+                (entry("mode"), entry("version"), entry("role"))
+            }
+        };
+
+        if mode.as_deref() == Some("sentinel") {
+            let message = format!("{} is a Sentinel, which holds no keys", connection.node.name);
+            return Err(unsupported(message, "give --connect the primary's address: SENTINEL MASTERS shows it"));
+        }
+        let is_cluster = mode.as_deref() == Some("cluster");
+        Ok(Server { info, version, is_cluster, is_replica: role.map(|role| role != "master") })
+    }
+}
+
+/// Returns the text after `name` in a list of names and values.
+fn entry(list: &Reply, name: &str) -> Option<String> {
+    let Reply::Array(list) = list else { return None };
+    list.chunks(2).find_map(|pair| match pair {
+        [Reply::BulkString(found), Reply::BulkString(text)] if found == name.as_bytes() => {
+            Some(String::from_utf8_lossy(text).into_owned())
+        }
+        _ => None,
+    })
+}
