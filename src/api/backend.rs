@@ -48,6 +48,17 @@ pub trait Backend {
         self.wait_for(&mut pending)
     }
 
+    /// Returns the most puts that [`put_batch`](Backend::put_batch) sends at a time. At 1, it is no faster than `call`.
+    fn max_batch(&mut self) -> usize {
+        1
+    }
+
+    /// Carries out puts of different keys, and returns their replies in order. After one has failed, the later ones may
+    /// fail without being sent, or have no reply at all.
+    fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        puts.into_iter().map(|put| self.call(put)).collect()
+    }
+
     /// Carries out a get, and reports the value's [TTL](ReadReport::ttl) even if that takes another request.
     fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {
         Ok(self.call(get)?.into_read())

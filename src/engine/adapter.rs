@@ -31,6 +31,11 @@ pub trait Engine: Sync {
         Ok(())
     }
 
+    /// Returns the most requests for one call of [`Client::write_batch`].
+    fn max_batch(&self) -> usize {
+        1
+    }
+
     /// Returns a client. Clients with different numbers prefer different nodes, where the store leaves a choice.
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client>;
 
@@ -70,6 +75,14 @@ pub trait Client: Send {
     /// Carries out a request. It must not be sent again once it may have had an effect.
     fn call(&mut self, request: &Request) -> Result<Answer, Error>;
 
+    /// Sends puts or deletes of different keys together, as far as it can. All have the same level, and none has `via`.
+    ///
+    /// Returns a result for each. `None` stands for a request that has had no effect, and needs a [`Client::call`] of its
+    /// own. So do all if one that is `only_if_absent` would find a value, because a `load` must stop at that one.
+    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
+        requests.iter().map(|_| None).collect()
+    }
+
     /// Returns the keys that begin with `prefix`, in byte order. The prefix has only letters, digits and colons.
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error>;
 
@@ -81,6 +94,9 @@ pub trait Client: Send {
     /// Asks one node about itself and its cluster.
     fn view(&mut self, node: &Endpoint) -> Result<NodeView, Error>;
 }
+
+/// The results of [`Client::write_batch`].
+pub type BatchResults = Vec<Option<Result<Answer, Error>>>;
 
 /// A request for one key.
 pub struct Request<'a> {
@@ -124,7 +140,7 @@ impl<'a> Request<'a> {
 }
 
 /// The answer to a successful [`Request`].
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Answer {
     /// The value that a get has found, or that a change has written.
     pub value: Option<Value>,

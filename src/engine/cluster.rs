@@ -1,5 +1,6 @@
 //! [`EngineCluster`]: a real cluster as a backend.
 
+mod batch;
 mod connect;
 
 use std::collections::BTreeSet;
@@ -550,12 +551,13 @@ impl EngineCluster {
     fn delete_all(&mut self, prefix: &str) -> Result<u64, Error> {
         let level = self.engine.default_levels().write;
         let keys = self.client.scan(prefix)?.found;
-        for key in &keys {
+        for batch in keys.chunks(self.engine.max_batch()) {
             if self.retry.is_interrupted() {
                 return Err(error(ErrorCode::Unavailable, "stopped: some keys are deleted", "repeat the command"));
             }
-            let (key, action) = (&Key::new(key)?, &KeyAction::Delete);
-            workload::call(&mut *self.client, &Request::new(key, action, level))?;
+            let keys = batch.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
+            let deletes = Vec::from_iter(keys.iter().map(|key| Request::new(key, &KeyAction::Delete, level)));
+            workload::call_batch(&mut *self.client, &deletes).into_iter().try_for_each(|result| result.map(drop))?;
         }
         Ok(keys.len() as u64)
     }
@@ -602,25 +604,19 @@ impl EngineCluster {
         }
 
         let usual = if matches!(action, KeyAction::Get) { self.levels.read } else { self.levels.write };
-        let is_foreign = matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(&key));
         let request = Request {
             key: &key,
             action: &action,
             level: options.level.unwrap_or(usual),
             via: options.via.map(named).transpose()?,
             ttl: options.ttl,
-            only_if_absent: is_foreign && self.local.is_none(),
+            only_if_absent: self.must_keep(&key),
             reads_ttl,
             sent_to: None.into(),
         };
         self.engine.check(&request)?;
         let report = self.history.call(&mut *self.client, &request)?;
-        if let (PutMode::KeepExisting { created }, OpReport::Written(written)) = (&mut self.put_mode, &report)
-            && request.only_if_absent
-            && !written.existed
-        {
-            created.insert(key);
-        }
+        self.note_created(&key, &report);
         Ok(report)
     }
 }
@@ -635,6 +631,14 @@ impl Backend for EngineCluster {
 
     fn start(&mut self, request: KeyRequest) -> Result<Self::Pending, Error> {
         self.send(request, false).map(Some)
+    }
+
+    fn max_batch(&mut self) -> usize {
+        self.engine.max_batch()
+    }
+
+    fn put_batch(&mut self, puts: Vec<KeyRequest>) -> Vec<Result<OpReport, Error>> {
+        self.send_batch(&puts)
     }
 
     fn read_with_ttl(&mut self, get: KeyRequest) -> Result<ReadReport, Error> {

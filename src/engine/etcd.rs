@@ -20,8 +20,8 @@ use serde_json::{Value as Json, json};
 
 use self::gateway::{Gateway, member_id};
 use super::adapter::{
-    ADMIN_TIMEOUT, Access, Answer, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request, Retry, Site,
-    error, no_transactions, one_group, unproven, unsupported,
+    ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
+    Retry, Site, error, no_transactions, one_group, unproven, unsupported,
 };
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::types::{Entry, Found, KeyChange, Level, Levels, Time, Version};
@@ -39,6 +39,11 @@ impl Engine for Etcd {
             return Err(unsupported(message, "use quorum, or one for a serializable read"));
         }
         Ok(())
+    }
+
+    /// By default, etcd takes 128 operations in a transaction.
+    fn max_batch(&self) -> usize {
+        100
     }
 
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
@@ -173,8 +178,7 @@ impl EtcdClient {
             KeyAction::Transaction(_) => return Err(no_transactions()),
             KeyAction::Delete => ("kv/deleterange", json!({ "key": key })),
             KeyAction::Put(value) if request.only_if_absent => {
-                let is_absent = json!({ "key": key, "target": "CREATE", "create_revision": "0" });
-                ("kv/txn", json!({ "compare": [is_absent], "success": [{ "request_put": put(value) }] }))
+                ("kv/txn", json!({ "compare": [is_absent(&key)], "success": [{ "request_put": put(value) }] }))
             }
             KeyAction::Put(value) => ("kv/put", put(value)),
         };
@@ -238,6 +242,11 @@ impl EtcdClient {
     }
 }
 
+/// Returns the condition that an encoded key has no value.
+fn is_absent(key: &str) -> Json {
+    json!({ "key": key, "target": "CREATE", "create_revision": "0" })
+}
+
 /// Returns the first value in the reply to a range, with its version.
 fn found_in(reply: &Json) -> Found {
     items(&reply["kvs"]).first().map(|item| (decoded(&item["value"]).into(), version_of(&item["mod_revision"])))
@@ -269,6 +278,44 @@ impl Client for EtcdClient {
             let _ = self.send(request, "lease/revoke", &json!({ "ID": lease["ID"] }), false);
         }
         result
+    }
+
+    /// Sends one transaction, without the puts that need a lease of their own.
+    ///
+    /// It has one condition for all keys. Nested transactions could have one each, but etcd 3.4 checks no rights in them.
+    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
+        let mut results: BatchResults = requests.iter().map(|_| None).collect();
+        // A later put must not pass one that may stop the load.
+        let batch = &requests[..requests.iter().take_while(|request| request.ttl.is_none()).count()];
+        let Some(first) = batch.first() else { return results };
+
+        let mut compare = Vec::new();
+        let mut success = Vec::new();
+        for request in batch {
+            let key = encoded(request.key.bytes());
+            if request.only_if_absent {
+                compare.push(is_absent(&key));
+            }
+            success.push(match request.action.value() {
+                Some(value) => json!({ "request_put": { "key": key, "value": encoded(value) } }),
+                None => json!({ "request_delete_range": { "key": key } }),
+            });
+        }
+
+        match self.send(first, "kv/txn", &json!({ "compare": compare, "success": success }), true) {
+            Ok((reply, answer)) if reply["succeeded"] == true => {
+                for (at, result) in results[..batch.len()].iter_mut().enumerate() {
+                    let existed = number(&reply["responses"][at]["response_delete_range"]["deleted"]) > 0;
+                    *result = Some(Ok(Answer { existed, ..answer.clone() }));
+                }
+            }
+            Err(error) if error.is_indeterminate() => {
+                results[..batch.len()].fill_with(|| Some(Err(Error::Relayed(error.diagnostic()))));
+            }
+            // A key has a value or is denied, or the server takes only smaller transactions.
+            _ => {}
+        }
+        results
     }
 
     fn scan(&mut self, prefix: &str) -> Result<Scanned<Vec<Vec<u8>>>, Error> {

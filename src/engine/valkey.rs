@@ -51,6 +51,11 @@ impl Engine for Valkey {
         Err(unsupported("Valkey and Redis read from one node: they have no quorum read", hint))
     }
 
+    /// Ctrl-C waits for a batch, whose keys may have to be sent one by one.
+    fn max_batch(&self) -> usize {
+        250
+    }
+
     fn client(&self, access: Arc<Access>, number: usize) -> Box<dyn Client> {
         Box::new(ValkeyClient::new(access, number))
     }

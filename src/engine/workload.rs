@@ -45,13 +45,51 @@ impl SharedHistory {
     pub fn note_faults(&self, faults: Vec<String>) {
         self.recorder().note_faults(faults, self.clock.now());
     }
+
+    /// Like [`call_batch`], and records each request. One that is left out has failed.
+    pub fn call_batch(&self, client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
+        let begin =
+            |request: &Request| self.recorder().begin(request.key, request.action, request.ttl, self.clock.now());
+        let tickets = Vec::from_iter(requests.iter().map(begin));
+        let results = call_batch(client, requests);
+        for (ticket, result) in tickets.into_iter().zip(&results) {
+            self.recorder().end(ticket, result.as_ref(), self.clock.now());
+        }
+        results
+    }
+}
+
+/// Sends the requests of a [batch](Client::write_batch) without recording them. Those that need a call of their own get it
+/// in order, until a request has failed. Each report has its share of the batch's time.
+pub fn call_batch(client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
+    let clock = MonotonicClock::start();
+    let answers = client.write_batch(requests);
+    let share = Time(clock.now().0 / answers.iter().flatten().count().max(1) as u64);
+
+    let mut has_failed = false;
+    let mut results = Vec::new();
+    for (request, answer) in requests.iter().zip(answers) {
+        let result = match answer {
+            Some(answer) => answer.and_then(|answer| report(client, request, answer, share)),
+            None if has_failed => {
+                Err(error(ErrorCode::Unavailable, "an earlier request has failed", "repeat the command"))
+            }
+            None => call(client, request),
+        };
+        has_failed |= result.is_err();
+        results.push(result);
+    }
+    results
 }
 
 /// Sends a request without recording it.
 pub fn call(client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
     let clock = MonotonicClock::start();
     let answer = client.call(request)?;
-    let took = clock.now();
+    report(client, request, answer, clock.now())
+}
+
+fn report(client: &mut dyn Client, request: &Request, answer: Answer, took: Time) -> Result<OpReport, Error> {
     if let KeyAction::Put(value) = request.action
         && answer.existed
     {

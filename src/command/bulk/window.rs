@@ -1,4 +1,4 @@
-//! Keeps several puts of a long `load` in flight on a simulated cluster.
+//! Keeps several puts of a long `load` in flight on a simulated cluster, and sends them in batches to a real store.
 //!
 //! One put at a time would take 15 minutes of virtual time for a million keys. Each put would need its own commit on
 //! every replica, and the real disk would be synced for every 100 ms of that time.
@@ -7,13 +7,15 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::api::{Backend, Error, KeyAction, KeyRequest, RequestOptions};
+use crate::api::{Backend, Error, KeyAction, KeyRequest, OpReport, RequestOptions};
 use crate::types::{ByToken, Key, Time};
 
 /// The puts in flight. They are numbered from 1, and count as acknowledged in that order.
 pub(super) struct PutWindow<B: Backend> {
     /// The oldest first.
     in_flight: VecDeque<PendingPut<B>>,
+    /// The puts that wait for their batch to be full. A backend has either these or puts in flight.
+    batch: Vec<KeyRequest>,
     keys: HashSet<Key, ByToken<0>>,
     /// The bytes of their values.
     bytes: usize,
@@ -45,6 +47,7 @@ impl<B: Backend> PutWindow<B> {
     pub fn new() -> Self {
         PutWindow {
             in_flight: VecDeque::new(),
+            batch: Vec::new(),
             keys: HashSet::default(),
             bytes: 0,
             acknowledged: 0,
@@ -63,6 +66,7 @@ impl<B: Backend> PutWindow<B> {
         options: &RequestOptions,
     ) -> Result<(), FailedPut> {
         let started = match KeyRequest::new(key, KeyAction::Put(value.into()), options) {
+            Ok(request) if backend.max_batch() > 1 => return self.add_to_batch(backend, request, value.len()),
             Ok(request) => {
                 // Of two concurrent puts of a key either may win, but the later line must.
                 while self.keys.contains(&request.key) {
@@ -112,7 +116,45 @@ impl<B: Backend> PutWindow<B> {
         while !self.in_flight.is_empty() {
             self.wait_for_oldest(backend)?;
         }
+        self.send_batch(backend)
+    }
+
+    fn add_to_batch(&mut self, backend: &mut B, put: KeyRequest, bytes: usize) -> Result<(), FailedPut> {
+        // A large value goes alone, since a store limits the size of a request.
+        if self.keys.contains(&put.key) || self.bytes + bytes > MAX_BYTES {
+            self.send_batch(backend)?;
+        }
+        self.bytes += bytes;
+        self.keys.insert(put.key.clone());
+        self.batch.push(put);
+        if self.batch.len() >= backend.max_batch() { self.send_batch(backend) } else { Ok(()) }
+    }
+
+    fn send_batch(&mut self, backend: &mut B) -> Result<(), FailedPut> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        self.bytes = 0;
+        self.keys.clear();
+        let puts = Vec::from_iter(self.batch.iter().map(|put| (put.key.clone(), put.options.ttl.is_some())));
+        let replies = backend.put_batch(std::mem::take(&mut self.batch));
+
+        let may_be_written = |reply: &Result<OpReport, Error>| reply.as_ref().err().is_none_or(Error::is_indeterminate);
+        let last_sent = self.acknowledged + replies.iter().rposition(may_be_written).map_or(0, |at| at as u64 + 1);
+        for ((key, has_ttl), reply) in puts.iter().zip(replies) {
+            let number = self.acknowledged + 1;
+            let report =
+                reply.map_err(|error| FailedPut { number, last_sent: last_sent.max(number), error: error.into() })?;
+            self.acknowledge(key, *has_ttl, report.into_written().took);
+        }
         Ok(())
+    }
+
+    fn acknowledge(&mut self, key: &Key, has_ttl: bool, took: Time) {
+        self.took = self.took.plus(took);
+        self.acknowledged += 1;
+        self.written.insert(xxh3_128(key.bytes()));
+        self.ttls += u64::from(has_ttl);
     }
 
     fn wait_for_oldest(&mut self, backend: &mut B) -> Result<(), FailedPut> {
@@ -124,10 +166,7 @@ impl<B: Backend> PutWindow<B> {
             Ok(report) => {
                 // The latencies of puts that overlap must not be added up.
                 let waited = virtual_time(backend).zip(before).map(|(now, before)| now.since(before));
-                self.took = self.took.plus(waited.unwrap_or(report.into_written().took));
-                self.acknowledged += 1;
-                self.written.insert(xxh3_128(oldest.key.bytes()));
-                self.ttls += u64::from(oldest.has_ttl);
+                self.acknowledge(&oldest.key, oldest.has_ttl, waited.unwrap_or(report.into_written().took));
                 Ok(())
             }
             Err(error) => {

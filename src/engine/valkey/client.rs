@@ -1,5 +1,7 @@
 //! Sends each request to the primary of its key, and follows redirections.
 
+mod batch;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +13,8 @@ use super::server::Server;
 use super::slots::SlotMap;
 use crate::api::{Error, ErrorCode, KeyAction, Scanned};
 use crate::engine::adapter::{
-    Access, Answer, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed, unsupported,
+    Access, Answer, BatchResults, Client, Endpoint, NodeView, Request, error, no_transactions, refused, unconfirmed,
+    unsupported,
 };
 use crate::types::{Condition, KeyChange, Level, Time, Unchanged, Value, Version};
 
@@ -137,6 +140,10 @@ impl Client for ValkeyClient {
         // Nothing was sent, and the slots may have changed since they were fetched.
         let is_unsent = [ErrorCode::NoAnswer, ErrorCode::NoQuorum, ErrorCode::NodeState].contains(&error.code());
         if had_map && is_unsent { self.call(request) } else { result }
+    }
+
+    fn write_batch(&mut self, requests: &[Request]) -> BatchResults {
+        batch::write(self, requests)
     }
 
     /// Finds only keys with a string, because no other type can be read with `get`.

@@ -13,7 +13,7 @@ use crate::engine::adapter::{
     Access, Endpoint, Socket, denied, describe, error, refused, unconfirmed, unproven, unreachable,
 };
 
-/// A connection with one command at a time. After an error of [`Connection::send`] it must not be used again.
+/// A connection. After an error of [`Connection::send`] or [`Connection::pipeline`] it must not be used again.
 pub struct Connection {
     pub node: Endpoint,
     stream: Box<dyn Socket>,
@@ -87,7 +87,19 @@ impl Connection {
 
     /// Sends a command, and returns any reply.
     pub fn send(&mut self, words: &[impl AsRef<[u8]>], is_write: bool) -> Result<Reply, Error> {
-        self.exchange(words).map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
+        let mut replies = Vec::new();
+        self.pipeline(&[words], is_write, &mut replies)?;
+        replies.pop().ok_or_else(|| unconfirmed(&self.node, UNEXPECTED, is_write))
+    }
+
+    /// Sends all `commands` before it waits for a reply. The `replies` that have come before an error stay.
+    pub fn pipeline<W: AsRef<[u8]>>(
+        &mut self,
+        commands: &[impl AsRef<[W]>],
+        is_write: bool,
+        replies: &mut Vec<Reply>,
+    ) -> Result<(), Error> {
+        self.exchange(commands, replies).map_err(|failure| unconfirmed(&self.node, describe(&failure), is_write))
     }
 
     /// Sends a command that writes no key. An error reply becomes an error.
@@ -132,12 +144,15 @@ impl Connection {
         }
     }
 
-    fn exchange(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
-        let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-        for word in words.iter().map(AsRef::as_ref) {
-            write!(bytes, "${}\r\n", word.len())?;
-            bytes.extend_from_slice(word);
-            bytes.extend_from_slice(b"\r\n");
+    fn exchange<W: AsRef<[u8]>>(&mut self, commands: &[impl AsRef<[W]>], replies: &mut Vec<Reply>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        for words in commands.iter().map(AsRef::as_ref) {
+            write!(bytes, "*{}\r\n", words.len())?;
+            for word in words.iter().map(AsRef::as_ref) {
+                write!(bytes, "${}\r\n", word.len())?;
+                bytes.extend_from_slice(word);
+                bytes.extend_from_slice(b"\r\n");
+            }
         }
         self.stream.write_all(&bytes)?;
         self.stream.flush()?;
@@ -152,8 +167,12 @@ impl Connection {
                 Err(failure) if failure.kind() == ErrorKind::Interrupted => continue,
                 Err(failure) => return Err(failure),
             }
-            if let Some((reply, _)) = decode(&bytes).map_err(|_| io::Error::other(UNEXPECTED))? {
-                return Ok(reply);
+            while let Some((reply, length)) = decode(&bytes).map_err(|_| io::Error::other(UNEXPECTED))? {
+                replies.push(reply);
+                if replies.len() >= commands.len() {
+                    return Ok(());
+                }
+                bytes.drain(..length);
             }
         }
         Err(io::Error::other("the reply is too large"))

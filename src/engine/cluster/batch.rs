@@ -1,0 +1,56 @@
+//! The puts of a `load`: many at a time, and none over a value that somebody else has written.
+
+use super::{EngineCluster, PutMode};
+use crate::api::{Error, KeyRequest, OpReport};
+use crate::engine::adapter::Request;
+use crate::types::Key;
+
+impl EngineCluster {
+    /// Carries out [`Backend::put_batch`](crate::api::Backend::put_batch). The puts differ in no option but their TTL.
+    pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
+        let requests = Vec::from_iter(puts.iter().map(|put| Request {
+            ttl: put.options.ttl,
+            only_if_absent: self.must_keep(&put.key),
+            ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
+        }));
+        let has_via = puts.iter().any(|put| put.options.via.is_some());
+        if has_via || requests.iter().any(|request| self.engine.check(request).is_err()) {
+            return self.send_each(puts);
+        }
+
+        let results = self.history.call_batch(&mut *self.client, &requests);
+        for (put, result) in puts.iter().zip(&results) {
+            if let Ok(report) = result {
+                self.note_created(&put.key, report);
+            }
+        }
+        results
+    }
+
+    /// Sends one put at a time, until one fails.
+    fn send_each(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
+        let mut results = Vec::new();
+        for put in puts {
+            results.push(self.send(put.clone(), false));
+            if results.last().is_some_and(Result::is_err) {
+                break;
+            }
+        }
+        results
+    }
+
+    /// Returns true if a put must not replace the value of `key`.
+    pub(super) fn must_keep(&self, key: &Key) -> bool {
+        self.local.is_none() && matches!(&self.put_mode, PutMode::KeepExisting { created } if !created.contains(key))
+    }
+
+    /// Lets later puts replace a key that a put has just created.
+    pub(super) fn note_created(&mut self, key: &Key, report: &OpReport) {
+        if self.must_keep(key)
+            && let (PutMode::KeepExisting { created }, OpReport::Written(written)) = (&mut self.put_mode, report)
+            && !written.existed
+        {
+            created.insert(key.clone());
+        }
+    }
+}

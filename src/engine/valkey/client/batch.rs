@@ -1,0 +1,95 @@
+//! Many writes at a time: one pipeline for each primary, followed by one `WAIT`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{ValkeyClient, command, is_redirection, wait_for_replicas};
+use crate::api::Error;
+use crate::engine::adapter::{Access, Answer, BatchResults, Endpoint, Request};
+use crate::engine::valkey::connection::{Connection, Reply};
+
+/// The requests for one primary.
+struct Pipeline {
+    node: Endpoint,
+    /// The part of each answer that is known beforehand.
+    routed: Answer,
+    /// The indices of the requests in the batch, and their commands.
+    indices: Vec<usize>,
+    commands: Vec<Vec<Vec<u8>>>,
+}
+
+/// Carries out [`Client::write_batch`](crate::engine::adapter::Client::write_batch).
+pub fn write(client: &mut ValkeyClient, requests: &[Request]) -> BatchResults {
+    let mut results: BatchResults = requests.iter().map(|_| None).collect();
+    // Without a result, each request is sent alone. That finds the error again, or a way around it.
+    let Ok(pipelines) = pipelines(client, requests) else { return results };
+    if !pipelines.iter().all(|pipeline| are_absent(client, pipeline, requests)) {
+        return results;
+    }
+
+    let access = Arc::clone(&client.access);
+    for pipeline in &pipelines {
+        let sent =
+            client.with(&pipeline.node, |connection| send(connection, &access, pipeline, requests, &mut results));
+        if sent.is_err() || pipeline.indices.iter().any(|index| !matches!(results[*index], Some(Ok(_)))) {
+            client.map = None;
+            break;
+        }
+    }
+    results
+}
+
+fn pipelines(client: &mut ValkeyClient, requests: &[Request]) -> Result<Vec<Pipeline>, Error> {
+    let mut pipelines = BTreeMap::new();
+    for (index, request) in requests.iter().enumerate() {
+        let (node, routed) = client.route(request)?;
+        let name = node.name.clone();
+        let pipeline = pipelines.entry(name).or_insert(Pipeline { node, routed, indices: vec![], commands: vec![] });
+        pipeline.indices.push(index);
+        pipeline.commands.push(command(request)?);
+    }
+    Ok(pipelines.into_values().collect())
+}
+
+/// Returns true if no key that must not be overwritten has a value. One that gets a value later is kept by `SET NX`.
+fn are_absent(client: &mut ValkeyClient, pipeline: &Pipeline, requests: &[Request]) -> bool {
+    let guarded = pipeline.indices.iter().map(|index| &requests[*index]).filter(|request| request.only_if_absent);
+    let commands = Vec::from_iter(guarded.map(|request| [b"EXISTS", request.key.bytes()]));
+    if commands.is_empty() {
+        return true;
+    }
+    let mut replies = Vec::new();
+    let asked = client.with(&pipeline.node, |connection| connection.pipeline(&commands, false, &mut replies));
+    asked.is_ok() && replies.iter().all(|reply| *reply == Reply::Integer(0))
+}
+
+/// Sends a pipeline, and enters its `results`. Returns an error if the connection must be closed.
+fn send(
+    connection: &mut Connection,
+    access: &Access,
+    pipeline: &Pipeline,
+    requests: &[Request],
+    results: &mut BatchResults,
+) -> Result<(), Error> {
+    let needed = pipeline.routed.needed;
+    let mut replies = Vec::new();
+    let mut ended = connection.pipeline(&pipeline.commands, true, &mut replies);
+    if ended.is_ok() && needed > 1 {
+        ended = wait_for_replicas(connection, access, needed);
+    }
+
+    for (at, &index) in pipeline.indices.iter().enumerate() {
+        results[index] = match (replies.get(at), &ended) {
+            (Some(Reply::Error(why)), _) if is_redirection(why) => None,
+            (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
+            // Its reply is missing, or that of the replicas.
+            (reply, Err(error)) if reply.is_none() || needed > 1 => Some(Err(Error::Relayed(error.diagnostic()))),
+            (reply, _) => {
+                let was_kept = requests[index].only_if_absent && reply == Some(&Reply::Null);
+                let existed = was_kept || reply == Some(&Reply::Integer(1));
+                Some(Ok(Answer { existed, acks: vec![connection.node.name.clone()], ..pipeline.routed.clone() }))
+            }
+        };
+    }
+    ended
+}

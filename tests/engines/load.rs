@@ -1,0 +1,58 @@
+//! `load` sends many keys at a time, and still says truly which lines it has written.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::addresses::{redis_cluster, replicated};
+use super::connect::Server;
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_loads_in_transactions() {
+    let server = Server::etcd("etcd", "http", "");
+    stops_at_a_foreign_value(&server);
+    let revision = || server.post("kv/txn", &json!({}))["header"]["revision"].as_str().unwrap().parse::<u64>().unwrap();
+    let before = revision();
+    server.run("load keys.tsv --overwrite");
+    assert_eq!(revision() - before, 3);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn redis_loads_in_pipelines() {
+    let nodes = redis_cluster();
+    stops_at_a_foreign_value(&nodes[0]);
+
+    let (primary, _replica) = replicated("");
+    write_keys(&primary);
+    assert_eq!(primary.run("load keys.tsv --consistency all").codes(), [""; 0]);
+    assert!(primary.cli("INFO commandstats").contains("cmdstat_wait:calls=2,"));
+}
+
+fn stops_at_a_foreign_value(server: &Server) {
+    write_keys(server);
+    server.run("put key270 theirs");
+    let run = server.run("load keys.tsv; count; get key270; get key271");
+    run.assert_advises("(the first 269 lines are acknowledged)");
+    assert_eq!(run.field("get", "value"), [json!("theirs"), json!(null)]);
+    let run = server.run("load keys.tsv --overwrite; check");
+    assert_eq!([&run.last("check")["linearizable"], &run.last("check")["done"]], [&json!(true), &json!(600)]);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn refused_line_names_the_later_ones() {
+    let server = Server::redis();
+    server.cli("ACL SETUSER app on nopass ~app:* +@all");
+    fs::write(server.folder.path().join("a.tsv"), "app:1\t1\nother\t2\napp:3\t3\nother:4\t4\n").unwrap();
+    let run = server.run_as("app", "load a.tsv --overwrite; save h.history.jsonl");
+    run.assert_advises("(the first line is acknowledged; later ones up to line 3 may be written too)");
+    let history = fs::read_to_string(server.folder.path().join("h.history.jsonl")).unwrap();
+    assert_eq!([history.matches("\"ok\"").count(), history.matches("\"fail\"").count()], [2, 2], "{history}");
+}
+
+fn write_keys(server: &Server) {
+    let lines = Vec::from_iter((1..=300).map(|number| format!("key{number}\t{number}\n")));
+    fs::write(server.folder.path().join("keys.tsv"), lines.concat()).unwrap();
+}
