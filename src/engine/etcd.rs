@@ -302,7 +302,10 @@ impl Client for EtcdClient {
             });
         }
 
-        match self.send(first, "kv/txn", &json!({ "compare": compare, "success": success }), true) {
+        let sent = self.send(first, "kv/txn", &json!({ "compare": compare, "success": success }), true);
+        let node = first.sent_to.take();
+        batch.iter().for_each(|request| request.sent_to.set(node.clone()));
+        match sent {
             Ok((reply, answer)) if reply["succeeded"] == true => {
                 for (at, result) in results[..batch.len()].iter_mut().enumerate() {
                     let existed = number(&reply["responses"][at]["response_delete_range"]["deleted"]) > 0;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::adapter::{Access, Answer, Client, Engine, Request, Retry, error, locked};
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
 use crate::api::{ClientsOptions, ClientsReport, Error, ErrorCode, KeyAction, Load, OpReport, ReadReport, WriteReport};
-use crate::history::HistoryRecorder;
+use crate::history::{HistoryRecorder, Ticket};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
 use crate::types::{Key, Levels, Time, Value, Version, escape};
@@ -30,15 +30,23 @@ impl SharedHistory {
 
     /// Sends a request, and records its start before it leaves and its end after the answer has come.
     pub fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
-        // The clock is read under the lock, so that the times are in the order of the events.
-        let ticket = self.recorder().begin(request.key, request.action, request.ttl, self.clock.now());
+        let ticket = self.begin(request);
         let result = call(client, request);
+        self.end(ticket, request, &result);
+        result
+    }
+
+    /// The clock is read under the lock, so that the times are in the order of the events.
+    fn begin(&self, request: &Request) -> Option<Ticket> {
+        self.recorder().begin(request.key, request.action, request.ttl, self.clock.now())
+    }
+
+    fn end(&self, ticket: Option<Ticket>, request: &Request, result: &Result<OpReport, Error>) {
         let mut recorder = self.recorder();
         if let Some(node) = request.sent_to.take() {
             recorder.note_node(ticket, &node);
         }
         recorder.end(ticket, result.as_ref(), self.clock.now());
-        result
     }
 
     /// Records the faults that are on from now.
@@ -48,12 +56,10 @@ impl SharedHistory {
 
     /// Like [`call_batch`], and records each request. One that is left out has failed.
     pub fn call_batch(&self, client: &mut dyn Client, requests: &[Request]) -> Vec<Result<OpReport, Error>> {
-        let begin =
-            |request: &Request| self.recorder().begin(request.key, request.action, request.ttl, self.clock.now());
-        let tickets = Vec::from_iter(requests.iter().map(begin));
+        let tickets = Vec::from_iter(requests.iter().map(|request| self.begin(request)));
         let results = call_batch(client, requests);
-        for (ticket, result) in tickets.into_iter().zip(&results) {
-            self.recorder().end(ticket, result.as_ref(), self.clock.now());
+        for ((ticket, request), result) in tickets.into_iter().zip(requests).zip(&results) {
+            self.end(ticket, request, result);
         }
         results
     }

@@ -47,8 +47,8 @@ pub fn played(rng: &mut Rng, length: u64, overlap: u64, values: Option<u64>) -> 
         match rng.below(if values.is_some() { 6 } else { 4 }) {
             0 | 1 => Action::Read(held.clone()),
             2 | 3 => Action::Write(new),
-            4 => Action::CompareAndSet { expected: held.clone(), new: new },
-            _ => Action::CompareAndSet { expected, new: new },
+            4 => Action::CompareAndSet { expected: held.clone(), new },
+            _ => Action::CompareAndSet { expected, new },
         }
     })
 }

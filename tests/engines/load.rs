@@ -50,6 +50,7 @@ fn refused_line_names_the_later_ones() {
     run.assert_advises("(the first line is acknowledged; later ones up to line 3 may be written too)");
     let history = fs::read_to_string(server.folder.path().join("h.history.jsonl")).unwrap();
     assert_eq!([history.matches("\"ok\"").count(), history.matches("\"fail\"").count()], [2, 2], "{history}");
+    assert!(history.lines().all(|event| event.contains("\"node\":\"127.0.0.1:")), "{history}");
 }
 
 fn write_keys(server: &Server) {

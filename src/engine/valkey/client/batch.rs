@@ -79,6 +79,7 @@ fn send(
     }
 
     for (at, &index) in pipeline.indices.iter().enumerate() {
+        requests[index].note_node(&connection.node);
         results[index] = match (replies.get(at), &ended) {
             (Some(Reply::Error(why)), _) if is_redirection(why) => None,
             (Some(Reply::Error(why)), _) => Some(Err(connection.refusal(why))),
