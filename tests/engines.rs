@@ -13,6 +13,7 @@ mod connect;
 mod dump;
 mod failover;
 mod load;
+mod requests;
 mod timeline;
 mod verdicts;
 

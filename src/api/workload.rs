@@ -12,6 +12,7 @@
 //! only one slow request among thousands (coordinated omission). The report therefore lists such requests separately, as
 //! a [`Stall`]. An open loop has no such gap, and there only successes have a latency.
 
+mod errors;
 mod keys;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ mod timeline;
 
 pub(crate) use timeline::{FaultLog, FaultPeriod};
 
+use self::errors::ErrorTally;
 use self::keys::KeyChooser;
 use self::timeline::Timeline;
 use super::error::Error;
@@ -52,6 +54,7 @@ pub(crate) struct Workload {
     increments: OpStats,
     empty_reads: u64,
     unsent: u64,
+    errors: ErrorTally,
     timeline: Timeline,
 }
 
@@ -132,6 +135,7 @@ impl Workload {
             increments: OpStats::default(),
             empty_reads: 0,
             unsent: 0,
+            errors: ErrorTally::default(),
             timeline: Timeline::new(options.duration, options.every),
         }
     }
@@ -212,6 +216,7 @@ impl Workload {
             Err(error) => error,
         };
 
+        self.errors.add(error);
         request.is_indeterminate |= OpStatus::of_error(error) == OpStatus::Indeterminate;
         if request.retries < self.options.retries && !self.is_stopped && self.take_retry_token() {
             // Full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
@@ -289,6 +294,7 @@ impl Workload {
             stale: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
+            frequent_error: self.errors.most_frequent(),
             total: LoadInterval { failures: overall.failed + overall.indeterminate, ..self.timeline.total() },
             intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },
             faults: Vec::new(),

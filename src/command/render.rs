@@ -20,7 +20,7 @@ mod verdict;
 mod writer;
 
 pub use axis::{PlotLayout, bar_scale};
-pub use clients::clients_with_plots;
+pub use clients::{clients_with_plots, frequent_error};
 pub use explain::{diagram, is_same_loss, participants};
 pub use findings::Column;
 pub use tips::tip;

@@ -144,7 +144,7 @@ fn wait_for_failover(cluster: &mut EngineCluster, output: &mut Printer) -> Resul
 /// Prints the report of clients, if there is one.
 pub(super) fn report_clients(report: Option<ClientsReport>, output: &mut Printer) -> std::io::Result<()> {
     let Some(report) = report else { return Ok(()) };
-    output.answer("clients", &Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))
+    output.clients_ended(&Response::Live(Box::new(Response::ClientsEnded(Box::new(report)))))
 }
 
 /// Waits for the clients, reads every key of the history once more, and judges the history.
@@ -179,7 +179,12 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
     if cluster.must_stop() {
         return Err(CommandError::Stopped { command: "benchmark", holds: String::new() });
     }
-    Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, WORKLOADS.map(|(name, _)| name).into_iter().zip(&reports)))
+    if reports.iter().all(ClientsReport::has_only_failures)
+        && let Some((_, frequent)) = reports::most_frequent_error(&reports)
+    {
+        return Err(Error::Relayed(frequent.error.clone().context("no request succeeded")).into());
+    }
+    Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &WORKLOADS.map(|(name, _)| name), &reports))
 }
 
 /// Returns what to do instead of a command that no engine has.

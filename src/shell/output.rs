@@ -37,6 +37,8 @@ pub struct Printer {
     pub(super) interrupt: CtrlC,
     /// The subjects of the tips that were shown.
     tips: BTreeSet<&'static str>,
+    /// The reports of clients that were failures. They answer no command, so the session takes their number from here.
+    pub(super) failed_clients: u64,
 }
 
 impl Printer {
@@ -63,6 +65,7 @@ impl Printer {
             spinner: None,
             interrupt: CtrlC::default(),
             tips: BTreeSet::new(),
+            failed_clients: 0,
         }
     }
 
@@ -98,6 +101,12 @@ impl Printer {
             }
         }
         Ok(())
+    }
+
+    /// Prints the report of clients that have ended.
+    pub(super) fn clients_ended(&mut self, report: &Response) -> io::Result<()> {
+        self.failed_clients += u64::from(!report.ok());
+        self.answer("clients", report)
     }
 
     /// A terminal takes seconds for a million keys, so there an interrupt ends the answer after some whole line.

@@ -212,6 +212,7 @@ impl Session {
             // A script lets its clients finish. A user who leaves the prompt does not want to wait.
             let report = if interactive || ran.is_err() { cluster.stop_clients() } else { cluster.finish_clients() };
             let _ = engine::report_clients(report, &mut self.output);
+            self.failures += self.output.failed_clients;
         }
         // Errors are returned only at the end, so that none of them keeps the logs from being synced and closed.
         let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
@@ -459,15 +460,25 @@ impl Session {
             Err(error) => self.fail(Some(name), error, context)?,
         };
 
+        self.report_background(context.origin)?;
+        if let Some(stopwatch) = stopwatch {
+            self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
+        }
+        Ok(flow)
+    }
+
+    /// Prints what has happened beside a command, and counts the clients that have failed.
+    fn report_background(&mut self, origin: LineOrigin) -> io::Result<()> {
         match &mut self.subject {
             Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
             Subject::Live(client) => client.take_notes().iter().for_each(|note| self.output.note(note)),
             Subject::Engine(cluster) => engine::report_clients(cluster.take_clients(), &mut self.output)?,
         }
-        if let Some(stopwatch) = stopwatch {
-            self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
+        let failed = std::mem::take(&mut self.output.failed_clients);
+        if origin != LineOrigin::Lesson {
+            self.failures += failed;
         }
-        Ok(flow)
+        Ok(())
     }
 
     /// Remembers the keys of a command for `ring` and for completion. A `ring` without a key gets the last one that was

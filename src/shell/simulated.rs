@@ -199,7 +199,7 @@ impl SimSession {
         let response = Response::ClientsEnded(Box::new(report));
         self.stop_time();
         self.record_answer(Ok(&response));
-        output.answer("clients", &response)
+        output.clients_ended(&response)
     }
 
     pub fn export(&self) -> SessionExport {

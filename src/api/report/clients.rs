@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::OperationMetrics;
-use crate::types::{Level, Time, named_enum};
+use crate::types::{Diagnostic, Level, Time, named_enum};
 
 /// The most requests per second. A simulation of so many runs in about real time.
 pub(crate) const MAX_RATE: usize = 100_000;
@@ -123,6 +123,8 @@ pub struct ClientsReport {
     pub empty_reads: u64,
     /// The number of requests that failed unsent, because all connections to a real engine were in use until their timeout.
     pub unsent: u64,
+    /// The error that most attempts have got, if any has failed.
+    pub frequent_error: Option<FrequentError>,
     /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
     pub total: LoadInterval,
     /// Its parts, if [`ClientsOptions::every`] is set.
@@ -132,6 +134,11 @@ pub struct ClientsReport {
 }
 
 impl ClientsReport {
+    /// Returns true if there were requests, and none has succeeded.
+    pub fn has_only_failures(&self) -> bool {
+        self.total.failures > 0 && self.operations.iter().all(|kind| kind.ok == 0)
+    }
+
     /// Returns the successes per second. A closed loop keeps the cluster busy until its last answer, so its time counts
     /// until then.
     pub fn goodput(&self) -> f64 {
@@ -141,6 +148,15 @@ impl ClientsReport {
             Load::Rate(_) => self.total.goodput(),
         }
     }
+}
+
+/// A kind of error that clients have got.
+#[derive(Clone, Debug)]
+pub struct FrequentError {
+    /// The first error of this kind. The others may name other nodes and keys.
+    pub error: Diagnostic,
+    /// The number of attempts that have got one.
+    pub count: u64,
 }
 
 /// The load on a cluster during some time, which counts from the start of the clients.

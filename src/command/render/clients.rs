@@ -2,8 +2,8 @@
 
 use super::metrics::by_kind;
 use super::{TextStyle, TextWriter, TimeBase, plot};
-use crate::api::MAX_RATE;
 use crate::api::{ClientsOptions, ClientsReport, Load, LoadInterval, NodeUtilisation, OperationMetrics, Stall, Ycsb};
+use crate::api::{FrequentError, MAX_RATE};
 use crate::command::findings::{Plot, Scale};
 use crate::command::numbers::{clock, counted, duration_literal, grouped, percent, share, timespan};
 use crate::types::Time;
@@ -65,12 +65,28 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
         Some(stale) => out.line(&format!("{} missed an acknowledged write", counted(stale, "stale read"))),
         None => {}
     }
+    errors(out, report);
     caveats(out, report);
     rates(out, report);
     if !report.intervals.is_empty() {
         out.row("");
         intervals(out, report);
     }
+}
+
+fn errors(out: &mut TextWriter, report: &ClientsReport) {
+    let Some(frequent) = &report.frequent_error else { return };
+    if report.has_only_failures() {
+        out.error(&format!("no request succeeded; {}", frequent_error(frequent)));
+        out.hint(&frequent.error);
+    } else {
+        out.line(&frequent_error(frequent));
+    }
+}
+
+/// Returns the sentence on the most frequent error of a run.
+pub fn frequent_error(FrequentError { error, count }: &FrequentError) -> String {
+    format!("most frequent error ({}): {}", counted(*count, "time"), error.summary())
 }
 
 /// Names what makes the figures less than they seem.

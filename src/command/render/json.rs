@@ -11,9 +11,9 @@ use serde_json::{Map, Value, json};
 use super::{TimeBase, findings};
 use crate::api::{
     CheckReport, ClientsOptions, ClientsReport, Diagnostic, DiskFault, ErrorCode, Explanation, Fault, FaultReport,
-    LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport, NodeCounters, NodeReport, OpReport,
-    Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan, RingReport,
-    StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
+    FrequentError, LeaderReport, Load, LostWrite, MemberViewReport, MessageEnd, MetricsReport, NodeCounters,
+    NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy, RingChangeReport, RingPlan,
+    RingReport, StatusReport, TracedMessage, TracedPhase, WriteReport, WriteSummary, Ycsb,
 };
 use crate::command::error::CommandError;
 use crate::command::escape;
@@ -440,7 +440,13 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
         "empty_reads": report.empty_reads, "unsent": report.unsent, "total": report.total,
     });
     let course = [optional("intervals", &report.intervals), optional("faults", &report.faults)];
-    merge([json!({ "done": true }), load(&report.options), figures, merge(course)])
+    let error = optional("frequent_error", report.frequent_error.as_ref().map(frequent_error));
+    merge([json!({ "done": true }), load(&report.options), figures, error, merge(course)])
+}
+
+/// Returns the most frequent error of a run, with its count.
+pub fn frequent_error(frequent: &FrequentError) -> Value {
+    merge([error_fields(&frequent.error), json!({ "count": frequent.count })])
 }
 
 fn load(options: &ClientsOptions) -> Value {

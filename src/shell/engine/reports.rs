@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{Backend, ClientsReport, OperationMetrics};
+use crate::api::{Backend, ClientsReport, FrequentError, OperationMetrics};
 use crate::command::findings::{Figure, FigureTable, Findings};
 use crate::command::numbers::{bytes, counted, grouped, percent, plural, timespan};
+use crate::command::render::{frequent_error, json};
 use crate::command::{Response, escape};
 use crate::engine::{EngineCluster, EngineKind, EngineNode, Movement};
 use crate::history::Verdict;
@@ -121,13 +122,14 @@ pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement
     Response::Findings(Box::new(Findings { headline, fields, remarks, ..Findings::default() }))
 }
 
-pub fn benchmark<'a>(
+pub fn benchmark(
     cluster: &mut EngineCluster,
     clients: usize,
-    runs: impl Iterator<Item = (&'a str, &'a ClientsReport)>,
+    workloads: &[&str],
+    reports: &[ClientsReport],
 ) -> Response {
     let mut rows = Vec::new();
-    for (workload, report) in runs {
+    for (workload, report) in workloads.iter().zip(reports) {
         for metrics in &report.operations {
             let OperationMetrics { name, ok, failed, indeterminate, p50, p99, .. } = *metrics;
             let time = |field, heading, time: Time| Figure::new(field, heading, time.0, timespan(time));
@@ -150,7 +152,18 @@ pub fn benchmark<'a>(
     if cluster.directory().is_some() {
         remarks.push("The nodes and the clients share this machine, and all their traffic passes a proxy.".to_owned());
     }
-    table(headline, "rows", rows, remarks)
+    let mut findings = with_table(headline, "rows", rows, remarks);
+    if let Some((run, frequent)) = most_frequent_error(reports) {
+        findings.remarks.insert(0, format!("{}: {}", workloads[run], frequent_error(frequent)));
+        findings.fields.push(("frequent_error", json::frequent_error(frequent)));
+    }
+    Response::Findings(Box::new(findings))
+}
+
+/// Returns the error that a single run has got most often, with the index of that run.
+pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &FrequentError)> {
+    let errors = reports.iter().enumerate().filter_map(|(run, report)| Some((run, report.frequent_error.as_ref()?)));
+    errors.max_by_key(|(_, frequent)| frequent.count)
 }
 
 /// Returns the table that ends a script on several engines: for each its name, its version and its verdict.
@@ -185,6 +198,10 @@ fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Response {
 }
 
 fn table(headline: String, field: &'static str, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Response {
+    Response::Findings(Box::new(with_table(headline, field, rows, remarks)))
+}
+
+fn with_table(headline: String, field: &'static str, rows: Vec<Vec<Figure>>, remarks: Vec<String>) -> Findings {
     let tables = vec![FigureTable { field, title: String::new(), key_columns: 1, rows }];
-    Response::Findings(Box::new(Findings { headline, tables, remarks, ..Findings::default() }))
+    Findings { headline, tables, remarks, ..Findings::default() }
 }
