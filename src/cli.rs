@@ -250,6 +250,7 @@ impl Cli {
             // clap would repeat the URL in its error, and with it a password.
             _ if let Some(Err(problem)) = connect.as_deref().map(EngineUrl::parse) => &format!("--connect: {problem}"),
             _ if self.remove_prefix.is_some() && is_script => "--remove-prefix cannot be used with a subcommand or -c",
+            _ if self.shared.room.is_some() && connect.is_none() => "--room requires --connect",
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }

@@ -8,6 +8,7 @@
 //! | `cluster` | the backend: requests, the history, failovers, nodes that join and leave |
 //! | `workload` | clients that work in the background |
 //! | `read_back` | the last read of every key, before a verdict |
+//! | `room` | the limit on the load of a guest |
 //! | `local` | the nodes on this machine, and their faults |
 //! | `process`, `proxy` | their processes; the proxies that cut and delay their links |
 //! | `etcd`, `valkey`, `kvsim` | the adapters |
@@ -28,6 +29,7 @@ mod local;
 mod process;
 mod proxy;
 mod read_back;
+mod room;
 #[cfg(feature = "tls")]
 mod tls;
 mod url;
@@ -36,6 +38,8 @@ mod workload;
 
 use self::adapter::Engine;
 pub use self::cluster::{EngineCluster, EngineNode, EngineSettings, Movement, PutMode};
+pub use self::room::Demand;
+use self::room::Footprint;
 pub use self::url::EngineUrl;
 use crate::types::named_enum;
 
@@ -61,6 +65,15 @@ impl EngineKind {
             EngineKind::Valkey => &valkey::VALKEY,
             EngineKind::Redis => &valkey::REDIS,
             EngineKind::Kvsim => &kvsim::Kvsim,
+        }
+    }
+
+    /// Every store that a URL can name has one.
+    fn footprint(self) -> Option<&'static Footprint> {
+        match self {
+            EngineKind::Etcd => Some(&etcd::FOOTPRINT),
+            EngineKind::Valkey | EngineKind::Redis => Some(&valkey::FOOTPRINT),
+            EngineKind::Kvsim => None,
         }
     }
 }

@@ -14,6 +14,7 @@ mod dump;
 mod failover;
 mod load;
 mod requests;
+mod room;
 mod timeline;
 mod verdicts;
 

@@ -294,6 +294,7 @@ impl Workload {
             stale: None,
             empty_reads: self.empty_reads,
             unsent: self.unsent,
+            stopped_by: None,
             frequent_error: self.errors.most_frequent(),
             total: LoadInterval { failures: overall.failed + overall.indeterminate, ..self.timeline.total() },
             intervals: if self.options.every.is_some() { self.timeline.intervals().to_vec() } else { Vec::new() },

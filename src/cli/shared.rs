@@ -111,6 +111,10 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "URL", global = true)]
     pub(super) connect: Option<String>,
 
+    /// With --connect: the room that kvsim's load may take in the store [default: a tenth of what is free]
+    #[arg(long, value_name = "SIZE", global = true, value_parser = room)]
+    pub(super) room: Option<u64>,
+
     #[command(flatten)]
     pub(super) capacity: CapacityFlags,
 }
@@ -188,6 +192,7 @@ impl SharedFlags {
             write: self.write.or(self.consistency),
             timeout: self.timeout,
             options: self.set.clone(),
+            room: self.room,
         }
     }
 
@@ -237,9 +242,9 @@ fn supports(subcommand: &str, flag: &str) -> bool {
     match subcommand {
         // A real engine has its own settings.
         "--engine" => among(session) || among("engine set nodes replicas ephemeral"),
-        "--connect" => among(session) || flag == "connect",
+        "--connect" => among(session) || among("connect room"),
         // Only the prompt and scripts run on a real engine.
-        _ if subcommand != "run" && among("engine set connect") => false,
+        _ if subcommand != "run" && among("engine set connect room") => false,
         // Each chapter has its own cluster, and the output is text.
         "demo" | "--demo" => among("seed save"),
         "run --demo" => among("seed save trust"),
@@ -348,6 +353,10 @@ fn latency(text: &str) -> Result<Latency, String> {
         CommandError::File { problem, remedy, .. } => format!("{problem}\n  tip: {remedy}"),
         error => error.to_string(),
     })
+}
+
+fn room(text: &str) -> Result<u64, String> {
+    units::size(text).ok_or_else(|| format!("expected {}", units::SIZE_FORM))
 }
 
 fn max_value(text: &str) -> Result<usize, String> {

@@ -216,7 +216,7 @@ impl Response {
             Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Judged { verdict, .. } => verdict.is_linearizable() == Some(true),
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
-            Response::ClientsEnded(report) => !report.has_only_failures(),
+            Response::ClientsEnded(report) => !report.has_only_failures() && report.stopped_by.is_none(),
             Response::Marked { solved, exercises, .. } => solved == exercises,
             Response::Live(answer) => answer.ok(),
             _ => true,

@@ -363,6 +363,16 @@ pub fn refused(node: &Endpoint, why: impl Display) -> Error {
     error(ErrorCode::Unavailable, message, "if nodes are down or cut off: heal, restart them or wait failover")
 }
 
+/// Returns E124: the node takes no writes, because it has reached its limit.
+pub fn full(node: &Endpoint, why: impl Display, is_indeterminate: bool) -> Error {
+    let effect = if is_indeterminate { ": the write may or may not take effect" } else { "" };
+    let diagnostic = Diagnostic::new(ErrorCode::NoRoom, format!("{} is full: {why}{effect}", node.name));
+    Error::Relayed(Diagnostic {
+        is_indeterminate,
+        ..diagnostic.hint("free some space in the store, or raise its limit")
+    })
+}
+
 /// Returns E122: the node does not accept this user.
 pub fn denied(node: &Endpoint, why: impl Display) -> Error {
     let hint = "set KVSIM_PASSWORD, and KVSIM_USER if it needs one, to a user with the rights for this";

@@ -15,6 +15,7 @@ use super::adapter::{
 use super::local::LocalCluster;
 use super::process::KeyCleaner;
 use super::read_back::ReadBack;
+use super::room::{Demand, Permit, Room};
 use super::workload::{self, BackgroundClients, ClientsPlan, SharedHistory};
 use super::{EngineKind, EngineUrl};
 use crate::api::workload::{KEY_PREFIX, Workload};
@@ -38,6 +39,8 @@ pub struct EngineSettings {
     pub timeout: Time,
     /// Settings of the engine's own program, by name.
     pub options: Vec<(String, String)>,
+    /// The bytes that kvsim may take in a cluster that somebody else runs.
+    pub room: Option<u64>,
 }
 
 /// The way in which puts treat a cluster that somebody else runs.
@@ -91,6 +94,10 @@ pub struct EngineCluster {
     announced_detour: Option<String>,
     /// Removes the keys with the prefix, if this process is killed.
     key_cleaner: Option<KeyCleaner>,
+    /// Limits the load on a cluster that somebody else runs.
+    room: Option<Room>,
+    /// The permit of the running `fill` or `load`. Its requests are charged to it.
+    pub permit: Option<Permit>,
     engine: &'static dyn Engine,
     access: Arc<Access>,
     client: Box<dyn Client>,
@@ -137,6 +144,8 @@ impl EngineCluster {
             url: None,
             announced_detour: None,
             key_cleaner: None,
+            room: None,
+            permit: None,
             engine,
             client: engine.client(Arc::clone(&access), 0),
             access,
@@ -495,9 +504,19 @@ impl EngineCluster {
         let level_if = |is_used: bool| options.level.filter(|_| is_used);
         self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
+        let permit = self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
         self.use_prefix()?;
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
-        Ok(ClientsPlan { engine: self.engine, access, history, options, levels: self.levels, prefix, max_requests })
+        Ok(ClientsPlan {
+            engine: self.engine,
+            access,
+            history,
+            options,
+            levels: self.levels,
+            prefix,
+            max_requests,
+            permit,
+        })
     }
 
     /// Tells the history and running clients which faults are on, and whether the ring `is_changing`.
@@ -535,16 +554,21 @@ impl EngineCluster {
     /// Runs each workload on keys of its own, outside the history, and removes these keys.
     pub fn benchmark(&mut self, workloads: &[ClientsOptions], max_requests: u64) -> Result<Vec<ClientsReport>, Error> {
         let mut reports = Vec::new();
-        for options in workloads {
+        let ran = workloads.iter().try_for_each(|options| {
             let plan = self.plan(*options, SharedHistory::new(HistoryRecorder::default()), BENCHMARK, max_requests)?;
             self.clients = Some(BackgroundClients::start(plan)?);
             reports.extend(self.finish_clients());
+            let stopped = reports.last().and_then(|report| report.stopped_by.clone());
+            stopped.map_or(Ok(()), |why| Err(Error::Relayed(why.context("the benchmark was stopped"))))
+        });
+        if reports.is_empty() {
+            return ran.map(|()| reports);
         }
         // Also after Ctrl-C.
         let retry = std::mem::take(&mut self.retry);
         let deleted = self.delete_all(&(self.prefix.clone() + BENCHMARK));
         self.retry = retry;
-        deleted.map(|_| reports)
+        ran.and(deleted).map(|_| reports)
     }
 
     /// Deletes the keys that begin with `prefix`, outside the history. Returns their number.
@@ -615,6 +639,7 @@ impl EngineCluster {
             sent_to: None.into(),
         };
         self.engine.check(&request)?;
+        self.permit.as_ref().map_or(Ok(()), |permit| permit.charge(&request))?;
         let report = self.history.call(&mut *self.client, &request)?;
         self.note_created(&key, &report);
         Ok(report)

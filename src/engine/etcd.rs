@@ -10,6 +10,7 @@
 //! The gateway writes 64-bit numbers as strings, and omits fields that are zero or false.
 
 mod gateway;
+mod room;
 
 use std::io;
 use std::process::Command;
@@ -19,6 +20,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value as Json, json};
 
 use self::gateway::{Gateway, member_id};
+pub use self::room::FOOTPRINT;
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Answer, BatchResults, Client, Endpoint, Engine, Launch, NodeView, PreferredNode, Request,
     Retry, Site, error, no_transactions, one_group, unproven, unsupported,

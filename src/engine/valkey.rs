@@ -5,6 +5,7 @@
 
 mod client;
 mod connection;
+mod room;
 mod server;
 mod slots;
 
@@ -16,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use self::client::ValkeyClient;
 use self::connection::{Connection, field};
+pub use self::room::FOOTPRINT;
 use self::slots::{SLOTS, SlotMap};
 use super::adapter::{
     ADMIN_TIMEOUT, Access, Client, Engine, Launch, Request, Retry, Site, error, locked, refused, unsupported,

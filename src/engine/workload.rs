@@ -1,13 +1,16 @@
 //! The requests of a session and its background clients, each recorded in one history.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::adapter::{Access, Answer, Client, Engine, Request, Retry, error, locked};
+use super::room::Permit;
 use crate::api::workload::{FaultLog, Workload, WorkloadRequest};
-use crate::api::{ClientsOptions, ClientsReport, Error, ErrorCode, KeyAction, Load, OpReport, ReadReport, WriteReport};
+use crate::api::{
+    ClientsOptions, ClientsReport, Diagnostic, Error, ErrorCode, KeyAction, Load, OpReport, ReadReport, WriteReport,
+};
 use crate::history::{HistoryRecorder, Ticket};
 use crate::types::clock::time::MonotonicClock;
 use crate::types::rng::Rng;
@@ -146,6 +149,8 @@ pub struct ClientsPlan {
     pub prefix: String,
     /// The number of requests after which all clients end, even if they have time left.
     pub max_requests: u64,
+    /// The permit of a guest. With one, the clients end when the store has no more room for them.
+    pub permit: Option<Permit>,
 }
 
 /// Clients on threads of their own, each with its own connections.
@@ -162,6 +167,7 @@ struct SharedRun {
     plan: ClientsPlan,
     clock: MonotonicClock,
     must_stop: AtomicBool,
+    stopped_by: OnceLock<Diagnostic>,
     state: Mutex<RunState>,
 }
 
@@ -178,7 +184,13 @@ impl BackgroundClients {
         let started = plan.history.clock.now();
         let workload = Workload::new(plan.options, started);
         let state = Mutex::new(RunState { workload, rng: Rng::from_seed(started.0), requests: 0, ended: Time(0) });
-        let shared = Arc::new(SharedRun { plan, clock: MonotonicClock::start(), must_stop: false.into(), state });
+        let shared = Arc::new(SharedRun {
+            plan,
+            clock: MonotonicClock::start(),
+            must_stop: false.into(),
+            stopped_by: OnceLock::new(),
+            state,
+        });
 
         let mut clients = BackgroundClients { shared, threads: Vec::new(), faults: FaultLog::new(Time(0)) };
         for number in 0..clients.count() {
@@ -192,10 +204,7 @@ impl BackgroundClients {
     }
 
     pub fn count(&self) -> usize {
-        match self.shared.plan.options.load {
-            Load::Clients(clients) => clients,
-            Load::Rate(_) => OPEN_LOOP_CLIENTS,
-        }
+        client_count(self.shared.plan.options.load)
     }
 
     pub fn has_ended(&self) -> bool {
@@ -216,6 +225,7 @@ impl BackgroundClients {
             workload.end_interval(*ended, None);
         }
         let mut report = workload.report(*ended);
+        report.stopped_by = self.shared.stopped_by.get().cloned();
         if report.options.every.is_some() {
             report.faults = self.faults.until(report.total.to);
         }
@@ -276,12 +286,12 @@ impl SharedRun {
 
     /// Sends one attempt. Unless the request has ended, returns it with the time to wait before the next.
     fn send_attempt(&self, client: &mut dyn Client, request: WorkloadRequest) -> Option<(WorkloadRequest, Time)> {
-        let ClientsPlan { history, options, levels, prefix, .. } = &self.plan;
+        let ClientsPlan { options, levels, prefix, .. } = &self.plan;
         let (key, action) = self.with_workload(|workload, _, _| workload.attempt(&request));
         let level = options.level.unwrap_or(if action.is_write() { levels.write } else { levels.read });
         let result = Key::new(prefix.clone() + &key)
             .map_err(Error::from)
-            .and_then(|key| history.call(client, &Request::new(&key, &action, level)));
+            .and_then(|key| self.call(client, &Request::new(&key, &action, level)));
 
         let next = self.with_workload(|workload, now, rng| workload.on_answer(request, result.as_ref(), now, rng));
         // Errors that come at once would fill the history of a closed loop, and take the cores from the nodes.
@@ -289,6 +299,20 @@ impl SharedRun {
             Retry::default().pause();
         }
         next
+    }
+
+    /// Sends a request. A guest stops all its clients at the first one for which there is no room.
+    fn call(&self, client: &mut dyn Client, request: &Request) -> Result<OpReport, Error> {
+        let Some(permit) = &self.plan.permit else { return self.plan.history.call(client, request) };
+        let result = permit.charge(request).and_then(|()| self.plan.history.call(client, request));
+        if let Err(error) = &result
+            && error.code() == ErrorCode::NoRoom
+        {
+            self.stopped_by.get_or_init(|| error.diagnostic());
+            self.must_stop.store(true, Ordering::Relaxed);
+            locked(&self.state).workload.stop();
+        }
+        result
     }
 
     /// Calls `act` with the workload and the time. The clock is read under the lock, so the workload sees it only rise.
@@ -302,8 +326,15 @@ impl SharedRun {
     /// Sleeps until a time of the run, or until the clients are stopped.
     fn wait_until(&self, time: Time) {
         while self.clock.now() < time && !self.must_stop.load(Ordering::Relaxed) {
-            thread::park_timeout(Duration::from_micros(time.since(self.clock.now()).0));
+            thread::park_timeout(Duration::from_micros(time.since(self.clock.now()).0).min(MAX_SLEEP));
         }
+    }
+}
+
+pub fn client_count(load: Load) -> usize {
+    match load {
+        Load::Clients(clients) => clients,
+        Load::Rate(_) => OPEN_LOOP_CLIENTS,
     }
 }
 
@@ -316,3 +347,5 @@ fn end_intervals(workload: &mut Workload, now: Time) {
 
 /// The most requests that an open loop has under way. Each client takes several file descriptors for each node.
 const OPEN_LOOP_CLIENTS: usize = 64;
+/// A client that stops the others cannot wake them, so they look this often.
+const MAX_SLEEP: Duration = Duration::from_millis(100);

@@ -1,5 +1,6 @@
 //! Commands on a real engine. Those that every backend has go to [`command::execute()`]; the others are here.
 
+mod demand;
 mod reports;
 
 use std::collections::BTreeSet;
@@ -102,6 +103,10 @@ fn answer(
 
 /// Executes a command as on any backend.
 fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printer) -> Result<Response, CommandError> {
+    // In a transaction that was refused, the command is refused too.
+    if cluster.directory().is_none() && cluster.open_transactions()?.current().is_none() {
+        cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
+    }
     match &mut command {
         Command::Consistency { read, write } => cluster.check_levels(*read, *write)?,
         Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 => {
@@ -126,6 +131,7 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
     let loaded = |progress| Response::Live(Box::new(Response::Loaded(progress)));
     let response = command::execute(cluster, command, &mut |milestone| output.progress(milestone, loaded));
     cluster.put_mode = PutMode::Plain;
+    cluster.permit = None;
     match response? {
         Response::Filled { keys, took, .. } => Ok(Response::Filled { keys, took, prefix: cluster.prefix.clone() }),
         Response::Loaded(load) if load.ttls > 0 && cluster.kind == EngineKind::Etcd => {

@@ -37,6 +37,8 @@ named_enum! {
         AccessDenied = "KV-E122",
         /// E123: a file cannot be read.
         ReadFailed = "KV-E123",
+        /// E124: a real store is full, or has too little room for the load of a guest.
+        NoRoom = "KV-E124",
         /// E130: the key is empty or too long.
         InvalidKey = "KV-E130",
         /// E131: the value is too large.

@@ -16,7 +16,12 @@ fn redis_user_needs_no_info() {
     let (server, _replica) = replicated("");
     server.cli("ACL SETUSER app on >sesame ~* +@all -@dangerous");
     let levels = "put b 1 --consistency all; put b 1 --consistency quorum; put c 1 --consistency 2";
-    let run = server.run_as("app:sesame", &format!("put a 1 --ttl 1h; {levels}; fill 3; stats"));
+    assert_eq!(server.run_as("app:sesame", "fill 3").codes(), ["KV-E124"]);
+    let run_with_room = |login: &str, commands: &str| {
+        let url = server.url.replace("://", &format!("://{login}@"));
+        Run::with(&["--connect", &url, "--timeout", PATIENT, "--room", "1MB"], commands)
+    };
+    let run = run_with_room("app:sesame", &format!("put a 1 --ttl 1h; {levels}; fill 3; stats"));
     assert_eq!((run.codes(), &*server.cli("EXISTS b")), (vec!["KV-E122"; 2], "0"));
     let node = &run.last("stats")["nodes"][0];
     assert_eq!([&node["role"], &node["keys"], &node["bytes"]], [&json!("primary"), &json!(5), &Value::Null]);
@@ -27,7 +32,7 @@ fn redis_user_needs_no_info() {
 
     // This user could not remove the keys of `fill`.
     server.cli("ACL SETUSER least on nopass ~* +get +set");
-    let run = server.run_as("least", "get a; fill 3; stats");
+    let run = run_with_room("least", "get a; fill 3; stats");
     assert_eq!((run.codes(), &run.last("stats")["nodes"][0]["keys"]), (vec!["KV-E122"], &Value::Null));
     assert_eq!(server.cli("DBSIZE"), "2");
 }

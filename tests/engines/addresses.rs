@@ -157,7 +157,8 @@ fn addresses_of_replication_are_proven() {
 fn level_does_not_shrink_with_a_dead_replica() {
     let (primary, replica) = replicated("");
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
-    command.args(["--connect", &primary.url, "--format", "json", "--timeout", PATIENT]);
+    // The dead replica cannot tell its room.
+    command.args(["--connect", &primary.url, "--format", "json", "--timeout", PATIENT, "--room", "1MB"]);
     let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut answers = BufReader::new(session.stdout.take().unwrap()).lines().map(|line| parsed(&line.unwrap()));
     writeln!(session.stdin.as_ref().unwrap(), "nodes").unwrap();

@@ -125,6 +125,8 @@ pub struct ClientsReport {
     pub unsent: u64,
     /// The error that most attempts have got, if any has failed.
     pub frequent_error: Option<FrequentError>,
+    /// The error that has ended the run early: a store that somebody else runs had no more room.
+    pub stopped_by: Option<Diagnostic>,
     /// The whole time in which requests began. Its failures include those that came later, since a timeout always does.
     pub total: LoadInterval,
     /// Its parts, if [`ClientsOptions::every`] is set.

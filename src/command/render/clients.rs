@@ -75,7 +75,12 @@ fn figures(out: &mut TextWriter, report: &ClientsReport) {
 }
 
 fn errors(out: &mut TextWriter, report: &ClientsReport) {
-    let Some(frequent) = &report.frequent_error else { return };
+    if let Some(why) = &report.stopped_by {
+        out.failure(&why.clone().context("the clients were stopped"));
+    }
+    let is_shown =
+        |frequent: &FrequentError| report.stopped_by.as_ref().is_some_and(|why| why.code == frequent.error.code);
+    let Some(frequent) = report.frequent_error.as_ref().filter(|frequent| !is_shown(frequent)) else { return };
     if report.has_only_failures() {
         out.error(&format!("no request succeeded; {}", frequent_error(frequent)));
         out.hint(&frequent.error);

@@ -441,7 +441,8 @@ fn clients_ended(report: &ClientsReport, base: TimeBase) -> Value {
     });
     let course = [optional("intervals", &report.intervals), optional("faults", &report.faults)];
     let error = optional("frequent_error", report.frequent_error.as_ref().map(frequent_error));
-    merge([json!({ "done": true }), load(&report.options), figures, error, merge(course)])
+    let stopped = optional("stopped_by", report.stopped_by.as_ref().map(error_fields));
+    merge([json!({ "done": true }), load(&report.options), figures, error, stopped, merge(course)])
 }
 
 /// Returns the most frequent error of a run, with its count.

@@ -8,7 +8,7 @@ use crate::types::Key;
 impl EngineCluster {
     /// Carries out [`Backend::put_batch`](crate::api::Backend::put_batch). The puts differ in no option but their TTL.
     pub(super) fn send_batch(&mut self, puts: &[KeyRequest]) -> Vec<Result<OpReport, Error>> {
-        let requests = Vec::from_iter(puts.iter().map(|put| Request {
+        let mut requests = Vec::from_iter(puts.iter().map(|put| Request {
             ttl: put.options.ttl,
             only_if_absent: self.must_keep(&put.key),
             ..Request::new(&put.key, &put.action, put.options.level.unwrap_or(self.levels.write))
@@ -18,7 +18,13 @@ impl EngineCluster {
             return self.send_each(puts);
         }
 
-        let results = self.history.call_batch(&mut *self.client, &requests);
+        // The batch ends before the first put for which there is no room.
+        let charge = |(at, request)| Some((at, self.permit.as_ref()?.charge(request).err()?));
+        let refused = requests.iter().enumerate().find_map(charge);
+        requests.truncate(refused.as_ref().map_or(puts.len(), |(at, _)| *at));
+        let mut results =
+            if requests.is_empty() { Vec::new() } else { self.history.call_batch(&mut *self.client, &requests) };
+        results.extend(refused.map(|(_, error)| Err(error)));
         for (put, result) in puts.iter().zip(&results) {
             if let Ok(report) = result {
                 self.note_created(&put.key, report);

@@ -1,10 +1,13 @@
 //! The start of a session on a cluster that somebody else runs.
 
+use std::sync::Arc;
+
 use super::{EngineCluster, EngineSettings, new_history};
 use crate::api::{Error, ErrorCode};
 use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, NodeView, error, locked};
 use crate::engine::process::KeyCleaner;
+use crate::engine::room::{Demand, Permit, Room};
 use crate::types::Time;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
@@ -48,6 +51,7 @@ impl EngineCluster {
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
         cluster.history = new_history(&cluster.prefix);
         cluster.url = Some(url.clone());
+        cluster.room = url.kind.footprint().map(|it| Room::new(it, Arc::clone(&cluster.access), settings.room));
         Ok(cluster)
     }
 
@@ -72,6 +76,11 @@ impl EngineCluster {
         }
         self.announced_detour.clone_from(&detour);
         detour
+    }
+
+    /// Returns the permit for a load, or E124 if it does not fit. A cluster that kvsim has started needs none.
+    pub fn admit(&self, demand: Demand) -> Result<Option<Permit>, Error> {
+        self.room.as_ref().map(|room| room.admit(demand)).transpose()
     }
 
     /// Call it before the first write of a key with the prefix.

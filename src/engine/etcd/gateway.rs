@@ -10,7 +10,9 @@ use ureq::Agent;
 
 use super::number;
 use crate::api::{Error, ErrorCode};
-use crate::engine::adapter::{Access, Endpoint, PreferredNode, denied, no_response, refused, unconfirmed, unproven};
+use crate::engine::adapter::{
+    Access, Endpoint, PreferredNode, denied, full, no_response, refused, unconfirmed, unproven,
+};
 use crate::remote::peer_config;
 
 pub struct Gateway {
@@ -63,6 +65,13 @@ impl Gateway {
         }
     }
 
+    /// Returns the text of a member's metrics. They need no login.
+    pub fn metrics(&self, node: &Endpoint) -> Result<String, Error> {
+        let lost = |failure| no_response(node, &failure, false);
+        let response = self.agent.get(format!("{}{}/metrics", self.scheme(), node.address)).call().map_err(lost)?;
+        response.into_body().with_config().limit(MAX_RESPONSE_BYTES).read_to_string().map_err(lost)
+    }
+
     /// An empty transaction needs neither a login nor a quorum, and its reply has the ids.
     fn check_ids(&self, node: &Endpoint) -> Result<(), Error> {
         match self.send(node, "kv/txn", &json!({}), None, false) {
@@ -98,6 +107,7 @@ impl Gateway {
             Some(PERMISSION_DENIED | UNAUTHENTICATED) => denied(node, why),
             Some(INVALID_ARGUMENT) if path == LOGIN || why.ends_with("user name is empty") => denied(node, why),
             Some(INVALID_ARGUMENT) => refused(node, why),
+            _ if why.ends_with("database space exceeded") => full(node, why, is_write),
             _ => unconfirmed(node, why, is_write),
         })
     }

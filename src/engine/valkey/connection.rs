@@ -10,7 +10,7 @@ pub use redis_protocol::resp2::types::OwnedFrame as Reply;
 
 use crate::api::{Error, ErrorCode};
 use crate::engine::adapter::{
-    Access, Endpoint, Socket, denied, describe, error, refused, unconfirmed, unproven, unreachable,
+    Access, Endpoint, Socket, denied, describe, error, full, refused, unconfirmed, unproven, unreachable,
 };
 
 /// A connection. After an error of [`Connection::send`] or [`Connection::pipeline`] it must not be used again.
@@ -139,6 +139,8 @@ impl Connection {
             denied(&self.node, why)
         } else if why.starts_with("READONLY") {
             Error::Relayed(refused(&self.node, why).diagnostic().hint("send writes to its primary"))
+        } else if why.starts_with("OOM") {
+            full(&self.node, why, false)
         } else {
             refused(&self.node, why)
         }

@@ -1,0 +1,69 @@
+//! The room in etcd: the size of a member's database, and its quota.
+//!
+//! Every put adds a revision, which stays until the owner compacts the store. kvsim never does: that would take the
+//! owner's old revisions too.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::gateway::Gateway;
+use super::{items, number};
+use crate::api::Error;
+use crate::engine::adapter::{Access, Endpoint, refused};
+use crate::engine::room::{Footprint, Gauge, Space};
+
+/// The overhead includes a lease, and the tombstone that removes the key again.
+pub const FOOTPRINT: Footprint =
+    Footprint { per_key: 256, per_client: None, keeps_revisions: true, gauge: QuotaGauge::boxed };
+
+struct QuotaGauge {
+    gateway: Gateway,
+    /// The quota from the metrics. They are long, so they are fetched once.
+    quota: Option<u64>,
+}
+
+impl QuotaGauge {
+    fn boxed(access: Arc<Access>) -> Box<dyn Gauge> {
+        Box::new(QuotaGauge { gateway: Gateway::new(access), quota: None })
+    }
+
+    fn quota_in_metrics(&mut self, node: &Endpoint) -> Result<u64, Error> {
+        if self.quota.is_none() {
+            self.quota = parse_quota(&self.gateway.metrics(node)?);
+        }
+        self.quota.ok_or_else(|| refused(node, "it does not report a quota"))
+    }
+}
+
+impl Gauge for QuotaGauge {
+    fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
+        let status = self.gateway.post(node, "maintenance/status", &json!({}), false)?;
+        // The status has the quota since etcd 3.6.
+        let limit = match number(&status["dbSizeQuota"]) {
+            0 => self.quota_in_metrics(node)?,
+            quota => quota,
+        };
+        let has_alarm = items(&status["errors"]).iter().any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
+        // etcd compares the whole file with the quota, also the pages that a compaction has freed.
+        Ok(Space { used: number(&status["dbSize"]), limit, evictions: 0, has_alarm })
+    }
+}
+
+/// A negative quota turns the limit off. Then the disk is the limit, and its size is unknown.
+fn parse_quota(metrics: &str) -> Option<u64> {
+    let quota = metrics.lines().find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?;
+    quota.parse::<f64>().ok().filter(|quota| *quota >= 1.0).map(|quota| quota as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quota_is_read_from_metrics() {
+        let name = "etcd_server_quota_backend_bytes";
+        assert_eq!(parse_quota(&format!("# TYPE {name} gauge\n{name} 2.147483648e+09\n")), Some(1 << 31));
+        assert_eq!(parse_quota(&format!("{name} -1\n")), None);
+    }
+}

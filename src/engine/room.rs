@@ -1,0 +1,312 @@
+//! Keeps the load of a guest inside the room that a store can spare. A prefix protects names, but not space.
+//!
+//! A session takes at most a tenth of what is free on the fullest node, and nothing once a node is half full. So no
+//! number of sessions fills a store. With `--room` the owner sets the session's share, and the ceiling is nine tenths.
+//!
+//! Two things hold a load to that. Each write is charged before it is sent, by an estimate that errs on the high side,
+//! since the store's own figures lag. And the nodes are measured again and again, since the owner writes too.
+//!
+//! Caveats: each write is charged to every node, even if only one shard gets it. Disks, and the limit of a container,
+//! cannot be seen from here.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use super::adapter::{Access, Endpoint, Request, error, full, locked};
+use crate::api::{ClientsOptions, Diagnostic, Error, ErrorCode, Ycsb};
+use crate::types::Time;
+
+/// The way in which a kind of store uses up its room.
+pub struct Footprint {
+    /// The bytes that a key takes beside its name and its value.
+    pub per_key: u64,
+    /// The bytes that an idle connection takes, if connections count towards the limit.
+    pub per_client: Option<u64>,
+    /// True if a write takes new room even when it replaces a value.
+    pub keeps_revisions: bool,
+    pub gauge: fn(Arc<Access>) -> Box<dyn Gauge>,
+}
+
+/// Measures one node, again and again.
+pub trait Gauge: Send {
+    fn measure(&mut self, node: &Endpoint) -> Result<Space, Error>;
+}
+
+/// A node's report on its room, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Space {
+    pub used: u64,
+    pub limit: u64,
+    /// The number of keys that it has ever evicted.
+    pub evictions: u64,
+    /// True if it refuses writes until an operator has made room.
+    pub has_alarm: bool,
+}
+
+/// The least that a load will write, as far as that is known before it begins.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Demand {
+    keys: u64,
+    /// The bytes of all these keys and their values.
+    bytes: u64,
+    /// The connections that it adds, and the size of the values on them.
+    clients: u64,
+    value_size: u64,
+}
+
+impl Demand {
+    /// Returns the demand of puts from the prompt: so many `keys`, which have so many `bytes` with their values.
+    pub fn of_puts(keys: u64, bytes: u64) -> Demand {
+        Demand { keys, bytes, ..Demand::default() }
+    }
+
+    pub(super) fn of_clients(options: &ClientsOptions, clients: usize) -> Demand {
+        let (clients, value_size) = (clients as u64, options.value_size as u64);
+        let keys = match options.ycsb {
+            Some(Ycsb::Load) if options.duration == Time::NEVER => options.keys,
+            _ => u64::from(options.reads < 1.0),
+        };
+        Demand { keys, bytes: keys.saturating_mul(value_size + CLIENT_KEY_BYTES), clients, value_size }
+    }
+}
+
+/// The room of one session in a store that somebody else runs.
+pub struct Room {
+    access: Arc<Access>,
+    account: Arc<Mutex<Account>>,
+}
+
+impl Room {
+    /// `granted` is the value of `--room`.
+    pub fn new(footprint: &'static Footprint, access: Arc<Access>, granted: Option<u64>) -> Room {
+        Room { access, account: Arc::new(Mutex::new(Account::new(footprint, granted))) }
+    }
+
+    /// Measures the nodes, and returns the permit for a load. Returns E124 if there is too little room, or if that is unknown.
+    pub fn admit(&self, demand: Demand) -> Result<Permit, Error> {
+        let footprint = locked(&self.account).footprint;
+        let mut permit = Permit { account: Arc::clone(&self.account), is_free: false, watchers: Vec::new() };
+        if demand.keys == 0 && footprint.per_client.is_none() {
+            return Ok(Permit { is_free: true, ..permit });
+        }
+
+        let mut gauges = Vec::new();
+        let mut measured = Vec::new();
+        for node in self.access.endpoints() {
+            let mut gauge = (footprint.gauge)(Arc::clone(&self.access));
+            measured.push((node.name.clone(), gauge.measure(&node)));
+            gauges.push((node, gauge));
+        }
+        locked(&self.account).admit(measured, demand)?;
+        for (node, gauge) in gauges {
+            permit.watchers.push(self.watch(node, gauge)?);
+        }
+        Ok(permit)
+    }
+
+    /// Measures a node until the sender is dropped. Each node has a thread, so one that hangs delays nothing else.
+    fn watch(&self, node: Endpoint, mut gauge: Box<dyn Gauge>) -> Result<Sender<()>, Error> {
+        let (sender, receiver) = mpsc::channel();
+        let account = Arc::clone(&self.account);
+        let watch = move || {
+            let mut seen = 0;
+            while receiver.recv_timeout(MEASURE_EVERY) == Err(RecvTimeoutError::Timeout) {
+                // Clients that have ended keep their permit until the next command, and that may take hours.
+                let requests = locked(&account).requests;
+                if std::mem::replace(&mut seen, requests) == requests {
+                    continue;
+                }
+                // A node that is down must not end the load: the owner may be testing a failover. The charges still count.
+                if let Ok(space) = gauge.measure(&node) {
+                    locked(&account).on_measured(&node, space);
+                }
+            }
+        };
+        thread::Builder::new().spawn(watch).map_err(|failure| {
+            error(ErrorCode::Unavailable, format!("cannot watch the store's room: {failure}"), "try again")
+        })?;
+        Ok(sender)
+    }
+}
+
+/// The permission to send the requests of one load. The nodes are watched as long as it lives.
+pub struct Permit {
+    account: Arc<Mutex<Account>>,
+    /// True for a load that takes no room at all.
+    is_free: bool,
+    watchers: Vec<Sender<()>>,
+}
+
+impl Permit {
+    /// Call it before a request is sent. After E124 the request must not be sent, and the load must end.
+    pub fn charge(&self, request: &Request) -> Result<(), Error> {
+        if self.is_free {
+            return Ok(());
+        }
+        let written = request.is_write().then(|| request.action.value().map_or(0, |value| value.len()));
+        locked(&self.account).charge(request.key.bytes(), written)
+    }
+}
+
+/// The bytes that a session has taken, and those that it may still take.
+struct Account {
+    footprint: &'static Footprint,
+    granted: Option<u64>,
+    /// The latest report of each node that has ever given one.
+    spaces: BTreeMap<String, Space>,
+    /// The estimate for all writes so far, and for the connections of the latest clients.
+    taken: u64,
+    buffers: u64,
+    left: u64,
+    /// The charge for each key so far, by its hash, if a write replaces the old value. The session's share bounds it.
+    charges: HashMap<u64, u64>,
+    requests: u64,
+    /// The reason why the running loads must end.
+    alarm: Option<Diagnostic>,
+}
+
+impl Account {
+    fn new(footprint: &'static Footprint, granted: Option<u64>) -> Account {
+        let (spaces, charges) = (BTreeMap::new(), HashMap::new());
+        Account { footprint, granted, spaces, taken: 0, buffers: 0, left: 0, charges, requests: 0, alarm: None }
+    }
+
+    fn admit(&mut self, measured: Vec<(String, Result<Space, Error>)>, demand: Demand) -> Result<(), Error> {
+        // A connection has a buffer for the request, and one for the reply.
+        let per_client = self.footprint.per_client.map_or(0, |idle| idle + 2 * demand.value_size);
+        let new_buffers = (demand.clients * per_client).saturating_sub(self.buffers);
+        let needed = self.cost(demand.keys, demand.bytes).saturating_add(new_buffers);
+
+        for (name, space) in measured {
+            match space {
+                Ok(space) => _ = self.spaces.insert(name, space),
+                Err(_) if self.granted.is_some() || self.spaces.contains_key(&name) => {}
+                Err(why) => {
+                    let message =
+                        format!("kvsim cannot find out how much room the store has ({})", why.diagnostic().message);
+                    return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
+                }
+            }
+        }
+        if let Some((name, _)) = self.spaces.iter().find(|(_, space)| space.has_alarm) {
+            let message = format!("{name} is full: {HAS_ALARM}");
+            return Err(error(ErrorCode::NoRoom, message, "free some space in the store, and disarm its alarm"));
+        }
+
+        self.left = self.share().saturating_sub(self.taken).min(self.headroom(self.ceiling()));
+        if needed > self.left {
+            let message =
+                format!("too little room: this needs about {}, and kvsim may take {}", size(needed), size(self.left));
+            return Err(Error::Relayed(self.refusal(message, needed).unchanged()));
+        }
+        self.buffers += new_buffers;
+        self.taken += new_buffers;
+        self.left -= new_buffers;
+        self.alarm = None;
+        Ok(())
+    }
+
+    /// Charges a request. If it is a write, its value has `written` bytes.
+    fn charge(&mut self, key: &[u8], written: Option<usize>) -> Result<(), Error> {
+        self.requests += 1;
+        if let Some(alarm) = &self.alarm {
+            return Err(Error::Relayed(alarm.clone()));
+        }
+        let Some(written) = written else { return Ok(()) };
+
+        let hash = xxhash_rust::xxh3::xxh3_64(key);
+        let cost = self.cost(1, (key.len() + written) as u64);
+        let growth = cost.saturating_sub(self.charges.get(&hash).copied().unwrap_or(0));
+        if growth > self.left {
+            let message = format!("kvsim has used up its share of the room, about {}", size(self.taken + self.left));
+            return Err(Error::Relayed(self.refusal(message, growth)));
+        }
+        if growth > 0 && !self.footprint.keeps_revisions {
+            self.charges.insert(hash, cost);
+        }
+        self.taken += growth;
+        self.left -= growth;
+        Ok(())
+    }
+
+    fn on_measured(&mut self, node: &Endpoint, space: Space) {
+        let before = self.spaces.insert(node.name.clone(), space);
+        let alarm = if space.has_alarm {
+            full(node, HAS_ALARM, false).diagnostic()
+        } else if before.is_some_and(|before| space.evictions > before.evictions) {
+            full(node, "it has evicted keys", false).diagnostic()
+        } else if self.headroom(self.ceiling()) == 0 {
+            self.refusal(format!("the store is more than {} % full", self.ceiling()), 1)
+        } else {
+            return;
+        };
+        self.alarm.get_or_insert(alarm);
+    }
+
+    /// Returns the estimate for `keys` with so many `bytes`. Allocators and pages round up, at worst to twice the size.
+    fn cost(&self, keys: u64, bytes: u64) -> u64 {
+        keys.saturating_mul(self.footprint.per_key).saturating_add(bytes.saturating_mul(2))
+    }
+
+    /// Returns the bytes that the whole session may take.
+    fn share(&self) -> u64 {
+        self.granted.unwrap_or_else(|| (self.headroom(100) / 10).min(MAX_SHARE))
+    }
+
+    fn ceiling(&self) -> u64 {
+        if self.granted.is_some() { GRANTED_CEILING } else { CEILING }
+    }
+
+    /// Returns the bytes until the first node has used so many `percent` of its limit.
+    fn headroom(&self, percent: u64) -> u64 {
+        self.spaces.values().map(|space| headroom(space, percent)).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns E124 for a load that needs `needed` more bytes. The hint offers `--room` only if that would help.
+    fn refusal(&self, mut message: String, needed: u64) -> Diagnostic {
+        if let Some((name, space)) = self.spaces.iter().min_by_key(|(_, space)| headroom(space, self.ceiling())) {
+            message += &format!("; {name} uses {} of {}", size(space.used), size(space.limit));
+        }
+        let is_at_ceiling = self.granted.is_some_and(|granted| granted.saturating_sub(self.taken) >= needed);
+        let hint = if is_at_ceiling || needed > self.headroom(GRANTED_CEILING) {
+            format!(
+                "write less, free some space or raise the store's limit: even --room ends at {GRANTED_CEILING} % of it"
+            )
+        } else {
+            let megabytes = self.taken.saturating_add(needed).saturating_mul(2).div_ceil(1_000_000).max(10);
+            format!(
+                "if the store can spare it, allow kvsim more: start it with --room SIZE, such as --room {megabytes}MB"
+            )
+        };
+        Diagnostic::new(ErrorCode::NoRoom, message).hint(hint)
+    }
+}
+
+fn headroom(space: &Space, percent: u64) -> u64 {
+    (space.limit / 100 * percent).saturating_sub(space.used)
+}
+
+fn size(bytes: u64) -> String {
+    match bytes {
+        0 => "nothing".to_owned(),
+        1..1_000_000 => format!("{} KB", bytes.div_ceil(1_000)),
+        1_000_000..1_000_000_000 => format!("{:.1} MB", bytes as f64 / 1e6),
+        _ => format!("{:.1} GB", bytes as f64 / 1e9),
+    }
+}
+
+/// The percentage of its limit up to which kvsim fills a node: unasked, and with `--room`.
+const CEILING: u64 = 50;
+const GRANTED_CEILING: u64 = 90;
+/// The most bytes that a session takes unasked. A server without a limit shares its machine with other programs.
+const MAX_SHARE: u64 = 250_000_000;
+/// The bytes of a client's key with its prefix, and of the shortest value.
+const CLIENT_KEY_BYTES: u64 = 48;
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
+const HAS_ALARM: &str = "its alarm NOSPACE is on";

@@ -1,0 +1,53 @@
+//! The room in Valkey and Redis: the memory that a server uses, and its `maxmemory`.
+
+use std::sync::Arc;
+
+use super::connection::{Connection, field};
+use crate::api::Error;
+use crate::engine::adapter::{Access, Endpoint, refused};
+use crate::engine::room::{Footprint, Gauge, Space};
+
+/// The buffers of a connection count towards `maxmemory`, so even reads can evict keys.
+pub const FOOTPRINT: Footprint =
+    Footprint { per_key: 128, per_client: Some(48 << 10), keeps_revisions: false, gauge: MemoryGauge::boxed };
+
+struct MemoryGauge {
+    access: Arc<Access>,
+    connection: Option<Connection>,
+}
+
+impl MemoryGauge {
+    fn boxed(access: Arc<Access>) -> Box<dyn Gauge> {
+        Box::new(MemoryGauge { access, connection: None })
+    }
+}
+
+impl Gauge for MemoryGauge {
+    fn measure(&mut self, node: &Endpoint) -> Result<Space, Error> {
+        let mut connection = self.connection.take().map_or_else(|| Connection::open(node, &self.access), Ok)?;
+        let info = connection.text(&["INFO"])?;
+        self.connection = Some(connection);
+        parse(&info).ok_or_else(|| refused(node, "it does not report its memory and a limit"))
+    }
+}
+
+fn parse(info: &str) -> Option<Space> {
+    let number = |name| field(info, name)?.parse::<u64>().ok();
+    // Zero stands for no limit, or for an unknown one.
+    let limits = ["maxmemory", "total_system_memory"].into_iter().filter_map(number).filter(|limit| *limit > 0);
+    let evictions = number("evicted_keys").unwrap_or(0);
+    Some(Space { used: number("used_memory")?, limit: limits.min()?, evictions, has_alarm: false })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn machine_limits_server_without_maxmemory() {
+        let limit = |lines: &str| parse(&format!("used_memory:1\r\n{lines}")).map(|space| space.limit);
+        assert_eq!(limit("total_system_memory:900\r\nmaxmemory:50\r\n"), Some(50));
+        assert_eq!(limit("total_system_memory:900\r\nmaxmemory:0\r\n"), Some(900));
+        assert_eq!(limit("maxmemory:0\r\n"), None);
+    }
+}

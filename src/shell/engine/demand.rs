@@ -1,0 +1,35 @@
+//! The room that `fill` and `load` will take. A guest asks for it first, so that it need not stop halfway.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+
+use crate::command::{Command, paths};
+use crate::engine::Demand;
+
+/// Returns the demand of a command that writes many keys.
+pub fn of(command: &Command) -> Option<Demand> {
+    match command {
+        Command::Fill { keys, .. } => Some(Demand::of_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES))),
+        // `load` itself reports a file that it cannot read.
+        Command::Load { path, .. } => Some(of_file(path).unwrap_or(Demand::of_puts(1, 0))),
+        _ => None,
+    }
+}
+
+fn of_file(path: &Path) -> io::Result<Demand> {
+    // A pipe can be read only once. Its lines are charged as they come.
+    if paths::is_stream(path) || !fs::metadata(path)?.is_file() {
+        return Ok(Demand::of_puts(1, 0));
+    }
+    let mut file = BufReader::new(File::open(path)?);
+    let (mut lines, mut bytes) = (0, 0);
+    while let length @ 1.. = file.skip_until(b'\n')? {
+        lines += 1;
+        bytes += length as u64;
+    }
+    Ok(Demand::of_puts(lines, bytes))
+}
+
+/// The longest key of a `fill`, with the session's prefix and its value.
+const FILL_BYTES: u64 = "kvsim:0123abcd:key1000000value1000000".len() as u64;

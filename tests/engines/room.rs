@@ -1,0 +1,106 @@
+//! `--connect`: the load of a guest takes no room that the owner needs.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use serde_json::json;
+
+use super::connect::Server;
+use super::{PATIENT, Run};
+use crate::cli::parsed;
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn full_cache_keeps_its_keys() {
+    let settings = "--maxmemory 3mb --maxmemory-policy allkeys-lru --enable-debug-command yes";
+    let server = Server::start("redis", &format!("redis-server --port PORT {settings}"));
+    server.cli("DEBUG POPULATE 1000 owner 1000");
+    let lines = String::from_iter((0..2_000).map(|number| format!("new{number}\t{}\n", "x".repeat(1_000))));
+    fs::write(server.folder.path().join("large.tsv"), lines).unwrap();
+
+    let loads = "fill 50000; load large.tsv; clients 50 --workload ycsb-c; clients 1 --workload ycsb-load --keys 5000";
+    assert_eq!(server.run(&format!("{loads}; benchmark")).codes(), ["KV-E124"; 5]);
+    assert_eq!(with_room(&server, "1GB", loads).codes(), ["KV-E124"; 4]);
+
+    // The size of these is not known beforehand.
+    let run = with_room(&server, "1GB", "clients 1 --keys 1000000 --value-size 10KB --for 1h");
+    assert_eq!(run.last("clients")["stopped_by"]["code"], "KV-E124");
+    assert_eq!(server.count(), 1_000);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn piped_load_stops_at_its_share() {
+    let server = Server::start("redis", "redis-server --port PORT --maxmemory 10mb");
+    let lines = String::from_iter((0..100).map(|number| format!("{number}\t{}\n", "x".repeat(50_000))));
+    let mut command = crate::cli::kvsim(server.folder.path());
+    let run =
+        Run::of(command.args(["--connect", &server.url, "--timeout", PATIENT, "-c", "load -"]).write_stdin(lines));
+    assert_eq!(run.codes(), ["KV-E124"]);
+    assert!((1..20).contains(&server.count()));
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn sessions_do_not_fill_the_quota_of_etcd() {
+    let server = Server::etcd("etcd", "http", "--quota-backend-bytes 4000000");
+    let clients = "clients 2 --keys 1 --mix 0/100 --value-size 20KB --for 1h";
+    let first = server.run(clients);
+    let report = first.last("clients");
+    assert_eq!([&report["ok"], &report["stopped_by"]["code"]], [&json!(false), &json!("KV-E124")], "{report}");
+
+    assert!((0..50).any(|_| server.run(clients).codes() == ["KV-E124"]), "no session was refused");
+    let run = server.run("put owner 1; stats; clients 1 --workload ycsb-c --for 10ms");
+    assert_eq!((run.codes(), &run.last("clients")["ok"]), (vec![], &json!(true)));
+    assert!(run.last("stats")["nodes"][0]["bytes"].as_u64().unwrap() < 2_400_000);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn clients_stop_when_the_owner_fills_the_store() {
+    let server = Server::start("redis", "redis-server --port PORT --maxmemory 50mb");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    command.args(["--connect", &server.url, "--timeout", PATIENT, "--format", "json"]);
+    command.args(["-c", "clients --rate 20 --for 60s"]);
+    let mut session = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut answers = BufReader::new(session.stdout.take().unwrap()).lines().map(|line| parsed(&line.unwrap()));
+    assert_eq!(answers.next().unwrap()["done"], false);
+
+    server.cli("SETRANGE large 30000000 x");
+    let report = answers.next().unwrap();
+    assert!(report["stopped_by"]["message"].as_str().unwrap().contains("more than 50 % full"), "{report}");
+    assert_eq!(session.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn e124_flag_allows_the_load() {
+    let server = Server::start("redis", "redis-server --port PORT --maxmemory 10mb");
+    server.cli("SETRANGE large 5000000 x");
+    let refused = server.run("fill 100");
+    assert_eq!(refused.codes(), ["KV-E124"]);
+    refused.assert_advises("--room 10MB");
+    assert_eq!(with_room(&server, "10MB", "fill 100").last("fill")["ok"], true);
+}
+
+#[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn unknown_room_needs_the_flag() {
+    let server = Server::etcd("etcd", "http", "--quota-backend-bytes=-1");
+    server.run("fill 5").assert_advises("cannot find out");
+    assert_eq!(with_room(&server, "10MB", "fill 5").last("fill")["ok"], true);
+}
+
+#[test]
+#[ignore = "needs etcd and Redis: .ci/test-engines runs it"]
+fn full_store_is_called_full() {
+    let redis = Server::start("redis", "redis-server --port PORT --maxmemory 1");
+    for server in [redis, Server::etcd("etcd", "http", "--quota-backend-bytes 1")] {
+        assert_eq!(with_room(&server, "1GB", "put a 1; fill 1").codes(), ["KV-E124"; 2]);
+    }
+}
+
+fn with_room(server: &Server, size: &str, commands: &str) -> Run {
+    Run::in_folder(server.folder.path(), &["--connect", &server.url, "--timeout", PATIENT, "--room", size], commands)
+}
