@@ -254,6 +254,11 @@ impl Cli {
             _ if !set.is_empty() && !matches!(engine[..], [EngineChoice(Some(_))]) => {
                 "--set requires --engine with one real engine"
             }
+            Some(CliCommand::Benchmark(_)) if self.shared.is_real() => match engine[..] {
+                _ if *format == benchmark::Format::Csv => "a benchmark of a real engine has no --format csv: use json",
+                [] | [EngineChoice(Some(_))] => return Ok(()),
+                _ => "benchmark takes one real engine: run it once for each, and without --engine for sim",
+            },
             _ if engine.len() > 1 && self.commands.is_none() && !is_file => {
                 "several engines require a script that can be read again: kvsim run FILE, or -c"
             }

@@ -53,6 +53,10 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
             shell::run_ui(&session(input), port.unwrap_or(0), !no_open)?
         }
+        CliCommand::Benchmark(flags) if shared.is_real() => {
+            let ops = flags.ops.map_or_else(String::new, |ops| ops.to_string());
+            run_session(&session(LineSource::Text(format!("benchmark {ops}"))))?
+        }
         CliCommand::Benchmark(flags @ benchmark::Flags { curve: Some(curve), .. }) => {
             shell::run_curve(curve, &shared.config(), &shared.benchmark(flags), shared.save.as_deref(), format)?
         }

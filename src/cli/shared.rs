@@ -184,6 +184,11 @@ impl SharedFlags {
         }
     }
 
+    /// Returns true if `--engine` or `--connect` was given.
+    pub(super) fn is_real(&self) -> bool {
+        !self.engine.is_empty() || self.connect.is_some()
+    }
+
     pub(super) fn engine_settings(&self) -> EngineSettings {
         EngineSettings {
             nodes: self.nodes.map(usize::from),
@@ -243,7 +248,10 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         // A real engine has its own settings.
         "--engine" => among(session) || among("engine set nodes replicas ephemeral"),
         "--connect" => among(session) || among("connect room"),
-        // Only the prompt and scripts run on a real engine.
+        "benchmark --engine" => among("consistency read write timeout format engine set nodes replicas"),
+        "benchmark --connect" => among("consistency read write timeout format connect room"),
+        "benchmark" if among("engine set connect room") => true,
+        // Apart from that, only the prompt and scripts run on a real engine.
         _ if subcommand != "run" && among("engine set connect room") => false,
         // Each chapter has its own cluster, and the output is text.
         "demo" | "--demo" => among("seed save"),
@@ -278,6 +286,7 @@ pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
             ("benchmark", "nodes") => "Number of nodes [default: 5]",
             ("benchmark", "save") => "With --curve: save it as a page (.html) or a picture (.svg)",
             ("benchmark", "capacity") => "With --curve: requests that each node serves per second [default: 1000]",
+            ("benchmark", "engine") => "Instead, measure a new cluster of this store, as benchmark does at its prompt",
             ("check", "save") => "Save the verdict as a page (.html)",
             _ => return None,
         };
@@ -297,10 +306,25 @@ pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
 
     // A shared flag may stand before or after the subcommand. A default value does not count as given.
     let is_given = |id: &str| [matches, inner].iter().any(|at| at.value_source(id) == Some(ValueSource::CommandLine));
-    let real = ["--engine", "--connect"].into_iter().find(|flag| subcommand == "run" && is_given(&flag[2..]));
-    let subcommand = real.unwrap_or(subcommand);
+    let real = ["--engine", "--connect"].into_iter().find(|flag| is_given(&flag[2..]));
+    let subcommand = &match (subcommand, real) {
+        ("run", Some(real)) => real.to_owned(),
+        ("benchmark", Some(real)) if let Some(flag) = find_embedded_only(inner) => {
+            return Some(format!("benchmark {real} does not take {flag}"));
+        }
+        ("benchmark", Some(real)) => format!("benchmark {real}"),
+        _ => subcommand.to_owned(),
+    };
     let flag = unsupported_flags(subcommand).into_iter().find(|flag| is_given(flag.get_id().as_str()))?;
     Some(format!("{subcommand} does not take --{}", flag.get_long().unwrap_or_default()))
+}
+
+/// Returns the first of benchmark's own arguments that was given, and that a real engine's fixed workloads cannot follow.
+fn find_embedded_only(given: &ArgMatches) -> Option<String> {
+    let own = benchmark::Flags::augment_args(Command::new("benchmark"));
+    let is_given = |id: &str| id != "ops" && given.value_source(id) == Some(ValueSource::CommandLine);
+    let flag = own.get_arguments().find(|flag| is_given(flag.get_id().as_str()))?;
+    Some(flag.get_long().map_or("a WORKLOAD".to_owned(), |name| format!("--{name}")))
 }
 
 /// Returns a parser of the names of `all`. The help and the completions list them.

@@ -1,4 +1,4 @@
-//! `clients` and `benchmark` on a store that refuses their requests.
+//! The errors of `clients` and `benchmark`, and `kvsim benchmark` on a real engine.
 
 use serde_json::json;
 
@@ -40,4 +40,42 @@ fn simulated_clients_fail_if_every_request_does() {
     let run = Run::with(&[], &script("all"));
     let report = run.last("clients");
     assert_eq!([&report["ok"], &report["frequent_error"]["count"]], [&json!(false), &report["total"]["failures"]]);
+}
+
+#[test]
+fn benchmark_command_measures_an_engine() {
+    let arguments =
+        ["benchmark", "--engine", "kvsim", "--nodes", "1", "--replicas", "1", "--ops", "8", "--timeout", PATIENT];
+    let run = Run::of(kvsim(&std::env::temp_dir()).args(arguments));
+    assert!(run.last("benchmark")["answer"].as_str().unwrap().starts_with("kvsim "));
+    assert_eq!(run.last("benchmark")["rows"][0]["errors"], 0);
+}
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn benchmark_command_is_a_guest() {
+    let server = Server::redis();
+    let run = |room| {
+        let arguments = ["benchmark", "--connect", &server.url, "--ops", "8", "--timeout", PATIENT, "--room", room];
+        Run::of(kvsim(server.folder.path()).args(arguments))
+    };
+    assert_eq!(run("1KB").codes(), ["KV-E124"]);
+    assert_eq!((&run("1MB").last("benchmark")["ok"], server.count()), (&json!(true), 0));
+}
+
+#[test]
+fn flags_without_an_effect_on_an_engine_are_refused() {
+    for (arguments, problem) in [
+        ("benchmark --engine etcd --keys 5", "benchmark --engine does not take --keys"),
+        ("benchmark --engine etcd read", "does not take a WORKLOAD"),
+        ("--seed 1 benchmark --engine etcd", "does not take --seed"),
+        ("benchmark --connect etcd://a --nodes 1", "benchmark --connect does not take --nodes"),
+        ("benchmark --engine etcd --format csv", "use json"),
+        ("benchmark --engine etcd,redis", "one real engine"),
+        ("benchmark --room 1MB", "--room requires --connect"),
+        ("--engine etcd --room 1MB", "does not take --room"),
+    ] {
+        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().unwrap();
+        assert!(output.status.code() == Some(2) && text(&output.stderr).contains(problem), "{arguments}: {output:?}");
+    }
 }
