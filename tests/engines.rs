@@ -209,6 +209,18 @@ fn e149_missing_program_names_its_package() {
 }
 
 #[test]
+fn comparison_goes_on_without_a_missing_engine() {
+    for (engines, headline) in [("etcd,sim", "the verdicts of 1 engine"), ("etcd,redis", "the verdicts of 0 engines")] {
+        let mut command = kvsim(&std::env::temp_dir());
+        let output = command.args(["--engine", engines, "-c", "put a 1"]).env("PATH", "").output().unwrap();
+        let printed = text(&output.stdout);
+        let (_, table) = printed.split_once(headline).unwrap_or_else(|| panic!("{output:?}"));
+        assert!(table.contains("etcd is left out: the program etcd is not in the PATH"), "{printed}");
+        assert!(output.status.code() == Some(1) && text(&output.stderr).contains("apt install"), "{output:?}");
+    }
+}
+
+#[test]
 fn e149_corrected_setting_is_passed_on() {
     let wrong = Run::with(&["--engine", "kvsim", "--set", "max-value=many"], "nodes");
     assert_eq!(wrong.codes(), ["KV-E149"]);

@@ -5,6 +5,7 @@ use std::env;
 use super::save::SaveTarget;
 use super::session::{Flow, Session, Subject};
 use super::{CtrlC, SessionOptions, SessionStatus, ShellError, engine, open, run_script, run_to_the_end};
+use crate::api::ErrorCode;
 use crate::command::Response;
 use crate::engine::{EngineCluster, EngineKind, EngineSettings, EngineUrl};
 use crate::history::Verdict;
@@ -38,7 +39,8 @@ fn connect(url: &EngineUrl, settings: &EngineSettings) -> Result<EngineCluster, 
 
 /// Runs a session on a new cluster of an engine; `None` stands for the simulated one.
 ///
-/// With several engines, the script runs on each in turn, and a table of their verdicts follows.
+/// With several engines, the script runs on each in turn, and a table of their verdicts follows. An engine that cannot
+/// be started is left out.
 pub fn run_engines(
     engines: &[Option<EngineKind>],
     settings: &EngineSettings,
@@ -53,10 +55,19 @@ pub fn run_engines(
     let interrupt = CtrlC::listen(None);
     let mut status = SessionStatus::Done;
     let mut runs = Vec::new();
+    let mut left_out = Vec::new();
     for engine in engines {
         let name = engine.map_or("sim", EngineKind::name);
         options.printer().heading(name)?;
-        let mut session = start(*engine, settings, options)?;
+        let mut session = match start(*engine, settings, options) {
+            Err(ShellError::Cluster(error)) if error.code() == ErrorCode::EngineFailed => {
+                left_out.push((name, error.diagnostic().message));
+                options.printer().failure(None, &error.into(), None);
+                status = SessionStatus::Failed;
+                continue;
+            }
+            started => started?,
+        };
         session.set_interrupt(interrupt.clone());
 
         let mut ran = run_script(&mut session, options, false);
@@ -76,7 +87,7 @@ pub fn run_engines(
 
     let mut output = options.printer();
     output.heading("all")?;
-    output.answer("run", &engine::comparison(&runs))?;
+    output.answer("run", &engine::comparison(&runs, &left_out))?;
     let has = |decision| runs.iter().any(|(.., verdict)| verdict.is_linearizable() == decision);
     Ok(match status {
         _ if has(Some(false)) => SessionStatus::Failed,

@@ -167,7 +167,9 @@ pub fn most_frequent_error(reports: &[ClientsReport]) -> Option<(usize, &Frequen
 }
 
 /// Returns the table that ends a script on several engines: for each its name, its version and its verdict.
-pub fn comparison(runs: &[(&str, String, Verdict)]) -> Response {
+///
+/// `left_out` has the engines that could not be started, each with the reason.
+pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)]) -> Response {
     let row = |(engine, version, verdict): &(&str, String, Verdict)| {
         let is_linearizable = verdict.is_linearizable();
         let word = is_linearizable.map_or("undecided", |is| if is { "yes" } else { "no" });
@@ -190,7 +192,10 @@ pub fn comparison(runs: &[(&str, String, Verdict)]) -> Response {
         remarks.push(format!("On {engine}, {keys} could not be read at the end, so more writes may be lost."));
     }
     let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
-    table(headline, "rows", runs.iter().map(row).collect(), remarks)
+    remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
+    let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
+    let findings = with_table(headline, "rows", runs.iter().map(row).collect(), remarks);
+    Response::Findings(Box::new(Findings { fields, ..findings }))
 }
 
 fn line(headline: String, fields: Vec<(&'static str, Value)>) -> Response {
