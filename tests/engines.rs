@@ -163,6 +163,17 @@ fn grow_and_shrink(engine: &str) -> (Value, Value) {
 }
 
 #[test]
+#[ignore = "needs etcd: .ci/test-engines runs it"]
+fn etcd_ignores_the_environment() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = kvsim(folder.path());
+    command.args(["--engine", "etcd", "--nodes", "1", "--timeout", PATIENT, "-c", "put a 1"]);
+    let run = Run::of(command.env("ETCD_WAL_DIR", folder.path().join("wal")).env("ETCD_NAME", "other"));
+    assert_eq!(run.last("put")["ok"], true);
+    assert!(!folder.path().join("wal").exists());
+}
+
+#[test]
 fn impossible_commands_are_refused() {
     let run = Run::new("kvsim", "drop 10%; skew node1 1s; kill node1 --power-loss; back; put a 1");
     assert_eq!(run.codes(), ["KV-E147"; 4]);

@@ -63,6 +63,12 @@ impl Engine for Etcd {
     fn prepare(&self, Launch { node, members, is_joining, settings, .. }: &Launch) -> io::Result<Command> {
         let cluster: Vec<String> = members.iter().map(|site| format!("{}={}", site.name, peer_url(site))).collect();
         let mut command = Command::new("etcd");
+        // etcd takes any flag from the environment too. There it may be meant for the user's own cluster, and name its
+        // log directory. Only the variable that lets etcd 3.4 start on ARM is no flag.
+        let is_flag = |name: &str| name.starts_with("ETCD_") && name != "ETCD_UNSUPPORTED_ARCH";
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_flag)) {
+            command.env_remove(name);
+        }
         command.args(["--name", &node.name, "--data-dir", "data"]);
         command.args(["--listen-client-urls", &url(node.client.own)]);
         command.args(["--advertise-client-urls", &url(node.client.advertised)]);
