@@ -152,6 +152,22 @@ fn valkey_moves_a_quarter_to_a_fourth_primary() {
     let (added, removed) = grow_and_shrink("valkey");
     assert!((40..=60).contains(&added["moved"].as_u64().unwrap()), "{added}");
     assert_eq!(removed["moved"], added["moved"]);
+    assert_eq!([&added["replicas"], &removed["replicas"]], [&json!(["n9-r1"]); 2]);
+}
+
+#[test]
+#[ignore = "needs Valkey: .ci/test-engines runs it"]
+fn new_valkey_primary_has_a_replica() {
+    let commands = "fill 50; addnode n9; fill 50 --consistency all; stats; removenode node1; nodes; check";
+    let run = Run::with(&["--engine", "valkey", "--nodes", "2", "--timeout", PATIENT], commands);
+    assert!(run.errors.is_empty(), "{:?}", run.errors);
+    let [primary, replica] = [2, 3].map(|node| &run.last("stats")["nodes"][node]);
+    assert_eq!(
+        [&replica["id"], &replica["role"], &replica["keys"]],
+        [&json!("n9-r1"), &json!("replica"), &primary["keys"]]
+    );
+    assert_eq!(run.last("nodes")["nodes"].as_array().unwrap().len(), 2);
+    assert_eq!(run.last("check")["linearizable"], true);
 }
 
 /// Adds a node to 200 keys and removes it again. No key may be lost. Returns both answers.

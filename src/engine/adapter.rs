@@ -61,6 +61,21 @@ pub trait Engine: Sync {
         Ok(())
     }
 
+    /// Returns true if each node is a primary, or copies exactly one. A primary then joins and leaves with its replicas.
+    fn has_shards(&self) -> bool {
+        false
+    }
+
+    /// Makes a started `node` a replica of a new `primary`, which has no keys yet.
+    fn replicate(&self, _node: &Site, _primary: &Site, _members: &[Site], _retry: &Retry) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Returns the `others` that are replicas of a primary.
+    fn replicas_of(&self, _primary: &Site, _others: &[Site]) -> Result<Vec<Site>, Error> {
+        Ok(Vec::new())
+    }
+
     /// Gives a new node its share of the keys, after it is started.
     fn after_join(&self, _node: &Site, _members: &[Site], _retry: &Retry) -> Result<(), Error> {
         Ok(())

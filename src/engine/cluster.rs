@@ -2,6 +2,7 @@
 
 mod batch;
 mod connect;
+mod shards;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -68,7 +69,7 @@ pub struct EngineNode {
 }
 
 /// The keys that were copied when a node joined or left.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Movement {
     /// The number of all keys.
     pub keys: u64,
@@ -77,6 +78,8 @@ pub struct Movement {
     /// The keys that would get one on kvsim's ring, with the same nodes and `replicas`.
     pub on_ring: u64,
     pub replicas: usize,
+    /// The replicas that have joined or left with the node, if that is the primary of a shard.
+    pub followers: Vec<String>,
 }
 
 /// A cluster of a real store, with the history of the requests that it was sent.
@@ -371,12 +374,15 @@ impl EngineCluster {
 
     /// Adds a node, and waits until it has its keys.
     pub fn add_node(&mut self, name: &str) -> Result<Movement, Error> {
-        check_label(name)?;
         let members = self.local()?.sites();
-        if members.iter().any(|site| site.name.eq_ignore_ascii_case(name)) {
-            return Err(Error::NodeExists { label: name.to_owned() });
+        let followers = self.follower_names(name)?;
+        for name in std::iter::once(name).chain(followers.iter().map(String::as_str)) {
+            check_label(name)?;
+            if members.iter().any(|site| site.name.eq_ignore_ascii_case(name)) {
+                return Err(Error::NodeExists { label: name.to_owned() });
+            }
         }
-        check_size(members.len() + 1)?;
+        check_size(members.len() + 1 + followers.len())?;
         let before = self.prepare_change(&members)?;
         self.note_faults(true);
 
@@ -385,16 +391,18 @@ impl EngineCluster {
             self.local()?.discard(name);
             return Err(failure);
         }
-        let joined = self.join(&site, &members);
+        let joined = self.join(&site, &followers, &members);
         joined.map_err(|failure| unfinished(&failure, format!("removenode {name} takes it out again")))?;
-        self.movement(&members, &before)
+        self.movement(&members, &before, followers)
     }
 
-    fn join(&mut self, site: &Site, members: &[Site]) -> Result<(), Error> {
+    fn join(&mut self, site: &Site, followers: &[String], members: &[Site]) -> Result<(), Error> {
         let new = std::slice::from_ref(site);
         let started = self.local()?.add(site, &[members, new].concat(), true);
         self.update_endpoints();
         started?;
+        // They come before the keys, which are then never without a replica.
+        self.add_followers(site, followers)?;
         let (engine, retry) = (self.engine, self.retry.clone());
         engine
             .after_join(site, members, &retry)
@@ -416,6 +424,7 @@ impl EngineCluster {
             return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), "add another node first"));
         }
         let before = self.prepare_change(if is_down { &others } else { &members })?;
+        let followers = self.take_followers(&site, &mut others)?;
         self.note_faults(true);
 
         self.engine.remove(&site, is_down, &others, &self.retry).map_err(|failure| match failure.code() {
@@ -424,10 +433,11 @@ impl EngineCluster {
         })?;
         self.local()?.discard(name);
         self.update_endpoints();
+        self.remove_followers(&followers, &others)?;
         // Only this command may lower a consistency level. The next look at the nodes counts the copies again.
         self.access.copies.store(0, Ordering::Relaxed);
         self.wait_until_settled()?;
-        self.movement(&members, &before)
+        self.movement(&members, &before, followers.into_iter().map(|site| site.name).collect())
     }
 
     /// Checks that the `needed` nodes are up and no link is cut. Returns the places of the keys before the change.
@@ -442,7 +452,12 @@ impl EngineCluster {
         Ok(self.best_view()?.placement)
     }
 
-    fn movement(&mut self, members_before: &[Site], before: &Placement) -> Result<Movement, Error> {
+    fn movement(
+        &mut self,
+        members_before: &[Site],
+        before: &Placement,
+        followers: Vec<String>,
+    ) -> Result<Movement, Error> {
         let after = self.best_view()?.placement;
         let local = self.local()?;
         let replicas = local.replicas.min(MAX_COPIES);
@@ -455,7 +470,7 @@ impl EngineCluster {
         };
         let (old_ring, new_ring) = (ring(members_before), ring(&local.sites()));
 
-        let mut movement = Movement { keys: 0, moved: 0, on_ring: 0, replicas };
+        let mut movement = Movement { keys: 0, moved: 0, on_ring: 0, replicas, followers };
         for key in self.client.scan("")?.found.into_iter().filter_map(|key| Key::new(key).ok()) {
             let had = BTreeSet::from_iter(before(&key));
             movement.keys += 1;

@@ -25,7 +25,7 @@ use super::adapter::{
 use crate::api::{Error, ErrorCode};
 use crate::types::{Level, Levels};
 
-/// One of the two servers. They differ only in their packages, and in whether they can move slots by themselves.
+/// One of the two servers. They differ only in their packages, and in whether kvsim can move their slots.
 pub struct Valkey {
     program: &'static str,
     how_to_install: &'static str,
@@ -131,7 +131,27 @@ impl Engine for Valkey {
         check_can_move_slots(&members[0])
     }
 
-    /// The new node becomes a primary without a replica. Each other primary gives it the same share of its slots.
+    fn has_shards(&self) -> bool {
+        true
+    }
+
+    fn replicate(&self, node: &Site, primary: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
+        // A handshake with a node that does not listen yet would be given up.
+        retry.until(|| open(primary)?.ask(&["PING"]))?;
+        retry.until(|| meet(node, members))?;
+        retry.until(|| cluster_command(node, &["REPLICATE", &id(primary)]))
+    }
+
+    fn replicas_of(&self, primary: &Site, others: &[Site]) -> Result<Vec<Site>, Error> {
+        // The slots would not do: a primary whose join has failed has replicas, but no slots.
+        let lines = open(&others[0])?.text(&["CLUSTER", "NODES"])?;
+        let follows = |node: &&Site| {
+            lines.lines().any(|line| line.starts_with(&id(node)) && line.split(' ').nth(3) == Some(&id(primary)))
+        };
+        Ok(others.iter().filter(follows).cloned().collect())
+    }
+
+    /// The new node becomes a primary. Each other primary gives it the same share of its slots.
     fn after_join(&self, node: &Site, members: &[Site], retry: &Retry) -> Result<(), Error> {
         retry.until(|| meet(node, members))?;
         retry.until(|| match slot_map(node, members)?.is_ok {
@@ -162,7 +182,6 @@ impl Engine for Valkey {
             }
         }
 
-        // A replica cannot forget its primary. It turns to the node that has taken the last slot.
         for other in others {
             retry.until(|| match slot_map(other, &all)?.members.iter().any(|member| member.name == node.name) {
                 true => cluster_command(other, &["FORGET", &id(node)]),
@@ -202,14 +221,16 @@ fn meet(node: &Site, others: &[Site]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses older servers. There the client must move slot by slot and key by key, which takes minutes.
+/// Refuses servers without `MIGRATESLOTS`. Moving slot by slot and key by key takes minutes, and kvsim does not speak the
+/// command that newer versions of Redis have for it.
 fn check_can_move_slots(node: &Site) -> Result<(), Error> {
     let info = open(node)?.text(&["INFO"])?;
     let major = field(&info, "valkey_version").and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     if major >= Some(9) {
         return Ok(());
     }
-    Err(unsupported("only Valkey 9 and later can move slots to another node at once", "use --engine valkey"))
+    let message = "kvsim moves slots only with CLUSTER MIGRATESLOTS, and this server lacks that command";
+    Err(unsupported(message, "run kvsim --engine valkey, with Valkey 9 or later"))
 }
 
 /// Moves ascending `slots` with their keys, and waits until the donor has given them up.

@@ -106,18 +106,25 @@ pub fn removed_keys(count: u64, prefix: &str) -> String {
 
 /// Answers `addnode` and `removenode`.
 pub fn moved(cluster: &EngineCluster, verb: &str, node: &str, movement: Movement) -> Response {
-    let Movement { keys, moved, on_ring, replicas } = movement;
+    let Movement { keys, moved, on_ring, replicas, followers } = movement;
     let share = |part: u64| percent(part as f64 / keys.max(1) as f64);
     let copied = format!("{} of {} got a new replica ({})", grouped(moved), counted(keys, "key"), share(moved));
     let ring = format!("kvsim's ring, with the same nodes and {}", plural(replicas, "replica"));
     let mut remarks = vec![format!("on {ring}: {} ({})", grouped(on_ring), share(on_ring))];
     if let Some((_, address)) = cluster.addresses().into_iter().find(|(name, _)| name == node) {
-        let role = if cluster.kind == EngineKind::Valkey { ", as a primary without a replica" } else { "" };
-        remarks.push(format!("{node} listens on {address}{role}"));
+        remarks.push(format!("{node} listens on {address}"));
+    }
+    if !followers.is_empty() {
+        remarks.push(format!("{verb} with it, as the replicas of this primary: {}", followers.join(" ")));
     }
 
-    let fields =
-        vec![("node", json!(node)), ("keys", json!(keys)), ("moved", json!(moved)), ("on_ring", json!(on_ring))];
+    let fields = vec![
+        ("node", json!(node)),
+        ("keys", json!(keys)),
+        ("moved", json!(moved)),
+        ("on_ring", json!(on_ring)),
+        ("replicas", json!(followers)),
+    ];
     let headline = format!("Node {verb}: {node}; {copied}");
     Response::Findings(Box::new(Findings { headline, fields, remarks, ..Findings::default() }))
 }

@@ -1,0 +1,51 @@
+//! The replicas of a primary, which join and leave with it. So every shard keeps the same number of nodes.
+
+use super::{EngineCluster, unfinished};
+use crate::api::Error;
+use crate::engine::adapter::Site;
+
+impl EngineCluster {
+    /// Returns the names of the replicas that a new node gets: `NAME-r1` and so on.
+    pub(super) fn follower_names(&mut self, primary: &str) -> Result<Vec<String>, Error> {
+        let nodes = if self.engine.has_shards() { self.local()?.replicas } else { 1 };
+        Ok((1..nodes).map(|number| format!("{primary}-r{number}")).collect())
+    }
+
+    /// Starts the replicas of a `primary` that has just been started.
+    pub(super) fn add_followers(&mut self, primary: &Site, names: &[String]) -> Result<(), Error> {
+        for name in names {
+            let local = self.local()?;
+            let members = local.sites();
+            let site = local.new_site(name)?;
+            let started = local.add(&site, &[&members[..], std::slice::from_ref(&site)].concat(), true);
+            self.update_endpoints();
+            started?;
+            let replicated = self.engine.replicate(&site, primary, &members, &self.retry);
+            replicated.or_else(|failure| self.local()?.check_running(&site).and(Err(failure)))?;
+        }
+        Ok(())
+    }
+
+    /// Takes the replicas of a leaving node out of the `others`, and returns them.
+    pub(super) fn take_followers(&self, node: &Site, others: &mut Vec<Site>) -> Result<Vec<Site>, Error> {
+        let followers = self.engine.replicas_of(node, others)?;
+        // The last shard cannot leave. The engine refuses that, and says why.
+        if followers.len() == others.len() {
+            return Ok(Vec::new());
+        }
+        others.retain(|other| followers.iter().all(|follower| follower.name != other.name));
+        Ok(followers)
+    }
+
+    /// Removes the replicas of a primary that has left.
+    pub(super) fn remove_followers(&mut self, followers: &[Site], others: &[Site]) -> Result<(), Error> {
+        for site in followers {
+            let removed = self.engine.remove(site, false, others, &self.retry);
+            removed
+                .map_err(|failure| unfinished(&failure, format!("removenode {} takes its replica out", site.name)))?;
+            self.local()?.discard(&site.name);
+            self.update_endpoints();
+        }
+        Ok(())
+    }
+}
