@@ -12,6 +12,7 @@ mod cleanup;
 mod connect;
 mod dump;
 mod failover;
+mod hints;
 mod load;
 mod requests;
 mod room;

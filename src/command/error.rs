@@ -49,8 +49,8 @@ pub enum UsageError {
     TooManyWords { max: usize },
     /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
     NotConfirmed,
-    /// `remove` names a node, but it is an alias of `del` and deletes keys.
-    NodeOrKey { name: String },
+    /// `remove` names a node, but it is an alias of `del` and deletes keys. A guest cannot remove nodes.
+    NodeOrKey { name: String, is_guest: bool },
     /// No transaction is current, or none has this `name`. `open` lists those there are. `indeterminate` is the
     /// commit that the user may mean, whose outcome is unknown.
     NoTransaction { name: Option<String>, open: Vec<String>, indeterminate: Option<String> },
@@ -166,9 +166,10 @@ impl UsageError {
             Self::NotConfirmed => error("clear --data deletes every key".to_owned())
                 .unchanged()
                 .hint("in a script, use clear --data --yes"),
-            Self::NodeOrKey { name } => error(format!("{name} is a node"))
-                .unchanged()
-                .hint(format!("removenode {name} removes the node, del {name} deletes the key")),
+            Self::NodeOrKey { name, is_guest } => {
+                let node = if *is_guest { String::new() } else { format!("removenode {name} removes the node, ") };
+                error(format!("{name} is a node")).unchanged().hint(format!("{node}del {name} deletes the key"))
+            }
             Self::NothingToUndo { there: 0, .. } => error("there is nothing to undo".to_owned())
                 .hint("back undoes commands of this session, such as put and kill"),
             Self::NothingToUndo { asked, there } => {

@@ -5,6 +5,8 @@
 //!
 //! An address that a node advertises may lead to another server from here, as `localhost` does. So an adapter sends a key
 //! only to an [`Endpoint`] that is named, or whose server has proven that it belongs to the cluster.
+//!
+//! A guest gets these errors too, so their hints must not name `heal` or `restart`, which it is refused.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -375,7 +377,7 @@ pub fn unproven(node: &Endpoint) -> Error {
 /// Returns E203: the node has answered that it does not carry the request out.
 pub fn refused(node: &Endpoint, why: impl Display) -> Error {
     let message = format!("{} refuses: {why}", node.name);
-    error(ErrorCode::Unavailable, message, "if nodes are down or cut off: heal, restart them or wait failover")
+    error(ErrorCode::Unavailable, message, "if nodes are down or cut off: bring them back or wait failover")
 }
 
 /// Returns E124: the node takes no writes, because it has reached its limit.
@@ -399,10 +401,10 @@ pub fn unconfirmed(node: &Endpoint, why: impl Display, is_write: bool) -> Error 
     let (effect, hint) = match is_write {
         true => (
             ": the write may or may not take effect",
-            "it can take effect even after a read: heal, restart nodes or wait failover; then repeat it, unless it \
+            "it can take effect even after a read: bring nodes back or wait failover; then repeat it, unless it \
              is an incr, which could count twice",
         ),
-        false => ("", "heal, restart nodes or wait failover; then try again"),
+        false => ("", "bring nodes back or wait failover; then try again"),
     };
     let diagnostic = Diagnostic::new(ErrorCode::Timeout, format!("{}: {why}{effect}", node.name)).hint(hint);
     Error::Relayed(Diagnostic { is_indeterminate: is_write, ..diagnostic })

@@ -220,7 +220,7 @@ impl EngineCluster {
 
     fn local(&mut self) -> Result<&mut LocalCluster, Error> {
         self.local.as_mut().ok_or_else(|| {
-            let message = "kvsim does not break, resize or clear a cluster that it has not started";
+            let message = "kvsim does not break, mend, resize or clear a cluster that it has not started";
             unsupported(message, &format!("try it on a new cluster: kvsim --engine {}", self.kind.name()))
         })
     }
@@ -307,7 +307,7 @@ impl EngineCluster {
 
     fn settled_heads(&mut self) -> Result<Vec<String>, Error> {
         let unsettled = |why: String| {
-            let hint = "a failover needs a majority, and a replica that is up: heal, or restart nodes";
+            let hint = "a failover needs a majority, and a replica that is up: bring nodes back";
             Err(error(ErrorCode::NoLeader, format!("the cluster has not settled: {why}"), hint))
         };
         let all = self.views();
@@ -421,7 +421,8 @@ impl EngineCluster {
             return Err(Error::LeavingNodeDown { label: name.to_owned() });
         }
         if others.is_empty() {
-            return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), "add another node first"));
+            let hint = if self.kind == EngineKind::Redis { "exit ends the cluster" } else { "add another node first" };
+            return Err(error(ErrorCode::LastNode, format!("'{name}' is the last node"), hint));
         }
         let before = self.prepare_change(if is_down { &others } else { &members })?;
         let followers = self.take_followers(&site, &mut others)?;

@@ -172,11 +172,18 @@ impl Engine for Valkey {
         let slots = map.slots_of(&node.name);
         if !slots.is_empty() {
             let heirs: Vec<&Site> = others.iter().filter(|other| !map.slots_of(&other.name).is_empty()).collect();
-            if is_down || heirs.is_empty() {
+            let stuck = |hint| {
                 let message = format!("{} is a primary, and cannot hand its slots to another", node.name);
-                return Err(error(ErrorCode::NodeState, message, "kill it, and wait failover first"));
+                Err(error(ErrorCode::NodeState, message, hint))
+            };
+            if is_down {
+                return stuck("wait failover first, or restart it");
             }
+            // This comes first: where kvsim cannot move slots, it cannot add a primary either.
             check_can_move_slots(node)?;
+            if heirs.is_empty() {
+                return stuck("add another primary first: addnode NAME");
+            }
             for (heir, share) in heirs.iter().zip(slots.chunks(slots.len().div_ceil(heirs.len()))) {
                 move_slots(node, heir, share, retry)?;
             }

@@ -35,7 +35,16 @@ pub(super) fn execute(
         }
         Ok(response) => Ok(Response::Live(Box::new(response))),
         Err(CommandError::Cluster(Error::Unsupported { .. })) => {
+            // The alternatives to these would be refused on a cluster that somebody else runs.
+            if ["addnode", "removenode", "repair"].contains(&name) {
+                cluster.check_local()?;
+            }
             Err(Error::Unsupported { what: name, on: cluster.kind.name(), instead: alternative(name) }.into())
+        }
+        // The usual advice is to begin again, but `begin` is the step that has failed.
+        Err(CommandError::Cluster(error)) if error.code() == ErrorCode::StepFailed => {
+            let first = if name == "commit" { "" } else { "abort, then " };
+            Err(Error::Relayed(error.diagnostic().hint(format!("{first}{}", alternative("begin")))).into())
         }
         // Ctrl-C does not stop a single request, so its error stays as it is.
         Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {

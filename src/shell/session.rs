@@ -77,6 +77,11 @@ impl Subject {
         if let Subject::Simulated(simulated) = self { Some(simulated) } else { None }
     }
 
+    /// Returns true for a real store that somebody else runs.
+    fn is_guest(&self) -> bool {
+        matches!(self, Subject::Engine(cluster) if cluster.directory().is_none())
+    }
+
     fn nodes(&self) -> Vec<String> {
         match self {
             Subject::Simulated(simulated) => simulated.cluster.members(),
@@ -344,7 +349,7 @@ impl Session {
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
         {
-            return Err(UsageError::NodeOrKey { name }.into());
+            return Err(UsageError::NodeOrKey { name, is_guest: self.subject.is_guest() }.into());
         }
         if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command)
             && !paths::is_stream(path)

@@ -90,7 +90,7 @@ impl ValkeyClient {
         let reachable = shard.nodes.len();
         if needed > reachable && map.copies.is_some() {
             let message = format!("{needed} nodes must confirm the write, but the key's shard has only {reachable}");
-            let hint = "restart its other nodes, or risk the write with a lower --consistency";
+            let hint = "bring its other nodes back, or risk the write with a lower --consistency";
             return Err(error(ErrorCode::NoQuorum, message, hint));
         }
         let node = request.via.as_ref().map_or(&shard.nodes[0], |via| map.current(via)).clone();

@@ -40,6 +40,9 @@ impl Roles {
             Error::Relayed(Diagnostic::new(ErrorCode::UnknownNode, format!("no node is {role}{why}")).hint(hint))
         };
         match role.split_once(':') {
+            None if role == "@last" && (subject.is_guest() || matches!(subject, Subject::Live(_))) => {
+                Err(nobody(": kvsim causes no faults here", "name the node: nodes lists them"))
+            }
             None if role == "@last" => {
                 self.last.clone().ok_or_else(|| nobody("", "it names the node of the last kill, pause or partition"))
             }
