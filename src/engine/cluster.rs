@@ -615,8 +615,13 @@ impl EngineCluster {
         // On kvsim's nodes, a write at level one may be on a single replica.
         let level = if self.kind == EngineKind::Kvsim { Level::All } else { self.engine.default_levels().read };
         let first_up = self.first_up();
-        let new_client = || self.engine.client(Arc::clone(&self.access), first_up);
-        ReadBack::new(&self.history, level, &self.retry).run(&mut *self.client, new_client, progress)
+        // A guest opens no more connections: they take room too.
+        let new_client = || self.local.as_ref().map(|_| self.engine.client(Arc::clone(&self.access), first_up));
+        ReadBack::new(&self.history, level, &self.retry).run(
+            &mut *self.client,
+            std::iter::from_fn(new_client),
+            progress,
+        )
     }
 
     pub fn history(&self) -> RecordedHistory {

@@ -26,16 +26,15 @@ impl<'a> ReadBack<'a> {
         ReadBack { history, level, retry, keys, next: 0.into(), read: 0.into(), timeouts: 0.into() }
     }
 
-    /// Reads with `client`, and with new ones if there are many keys. Returns the number of keys that were not read.
+    /// Reads with `client`, and with `new_clients` if there are many keys. Returns the number of keys that were not read.
     pub fn run(
         &self,
         client: &mut dyn Client,
-        new_client: impl Fn() -> Box<dyn Client>,
+        new_clients: impl Iterator<Item = Box<dyn Client>>,
         progress: &mut dyn FnMut(u64, u64),
     ) -> usize {
         thread::scope(|scope| {
-            for _ in 1..MAX_CLIENTS.min(self.keys.len() / KEYS_PER_CLIENT) {
-                let mut client = new_client();
+            for mut client in new_clients.take(MAX_NEW_CLIENTS.min(self.keys.len() / KEYS_PER_CLIENT)) {
                 // If a thread cannot start, the others read its keys.
                 let _ = thread::Builder::new().spawn_scoped(scope, move || while self.read_next(&mut *client) {});
             }
@@ -62,7 +61,7 @@ impl<'a> ReadBack<'a> {
 }
 
 /// Clients write tens of thousands of keys once. Over a slow network, one client would read them for many minutes.
-const MAX_CLIENTS: usize = 8;
+const MAX_NEW_CLIENTS: usize = 7;
 const KEYS_PER_CLIENT: usize = 100;
 /// The number of reads that may time out.
 const MAX_TIMEOUTS: usize = 10;

@@ -98,9 +98,8 @@ fn help_and_page_know_the_engine() {
 #[ignore = "needs Redis: .ci/test-engines runs it"]
 fn empty_history_is_not_called_linearizable() {
     let server = Server::redis();
-    server.run("put old 1");
-    let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "get old; check"]).output().unwrap();
-    assert!(text(&output.stdout).contains("nothing to judge"), "{output:?}");
+    let output = kvsim(server.folder.path()).args(["--connect", &server.url, "-c", "check"]).output().unwrap();
+    assert!(text(&output.stdout).starts_with("undecided") && output.status.code() == Some(3), "{output:?}");
 }
 
 #[test]
