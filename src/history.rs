@@ -159,3 +159,6 @@ impl Moment {
 /// The field `f` of the nemesis's events that kvsim writes. Their value is the name of the fault.
 const START_FAULT: &str = "start-fault";
 const STOP_FAULT: &str = "stop-fault";
+/// Their `f` if they say that a key, or the end of the session, is missing. Such a history must not pass.
+const LEFT_OUT: &str = "left-out";
+const FULL: &str = "history-full";

@@ -21,7 +21,7 @@ pub(super) struct SimHistory {
 
 impl SimHistory {
     pub(super) fn enabled(world: &World) -> SimHistory {
-        let ownership = Ownership { has_old_values: !world.dir.directory.is_new, ..Ownership::default() };
+        let ownership = if world.dir.directory.is_new { Ownership::Exclusive } else { Ownership::Inherited };
         let mut history = SimHistory { recorder: HistoryRecorder::new(MAX_BYTES, ownership), ..SimHistory::default() };
         history.note_faults(world);
         history

@@ -153,7 +153,7 @@ impl EngineCluster {
             client: engine.client(Arc::clone(&access), 0),
             access,
             levels,
-            history: new_history(KEY_PREFIX),
+            history: new_history(Ownership::Host(KEY_PREFIX.to_owned())),
             retry: Retry::default(),
             transactions: OpenTransactions::default(),
             clients: None,
@@ -740,9 +740,7 @@ impl Administration for EngineCluster {
     }
 }
 
-/// Returns an empty history. Other programs may use the cluster too, but not the keys that begin with `own_prefix`.
-fn new_history(own_prefix: &str) -> Arc<SharedHistory> {
-    let ownership = Ownership { own_prefix: own_prefix.to_owned(), has_old_values: false };
+fn new_history(ownership: Ownership) -> Arc<SharedHistory> {
     SharedHistory::new(HistoryRecorder::new(MAX_HISTORY_BYTES, ownership))
 }
 

@@ -52,8 +52,9 @@ pub fn read(text: &str, progress: &mut dyn FnMut(usize)) -> Result<RecordedHisto
     } else {
         edn::read(text, &mut on_event)?;
     }
+    let omissions = nemesis::take_omissions(&mut requests.nemesis);
     let faults = nemesis::faults(&requests.nemesis);
-    Ok(RecordedHistory { operations: requests.into_operations()?, faults, ..RecordedHistory::default() })
+    Ok(RecordedHistory { operations: requests.into_operations()?, faults, omissions, begins_late: false })
 }
 
 /// One line of a history, with the fields that matter.

@@ -34,6 +34,8 @@ pub struct HistoryRecorder {
     /// The version that each write with such a condition expects, by its index.
     expected_versions: BTreeMap<usize, Version>,
     ownership: Ownership,
+    /// True after a restart. Clients may have written a key again since it was deleted.
+    begins_late: bool,
     /// The bytes of memory that the operations take, and that they may take.
     bytes: usize,
     max_bytes: usize,
@@ -51,12 +53,14 @@ pub struct RecordedHistory {
     /// The faults, in the order of their starts.
     pub faults: Vec<HistoryFault>,
     pub omissions: Omissions,
+    /// True if it begins only after the session has deleted all keys.
+    pub begins_late: bool,
 }
 
 impl RecordedHistory {
-    /// Judges it. With omissions it can fail, but not pass.
-    pub fn judge(&self) -> Verdict {
-        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, &mut |_| ()) }
+    /// Calls [`judge`] on it. With omissions it can fail, but not pass.
+    pub fn judge(&self, progress: &mut dyn FnMut(usize)) -> Verdict {
+        Verdict { omissions: self.omissions.clone(), ..judge(&self.operations, progress) }
     }
 }
 
@@ -69,16 +73,17 @@ impl HistoryRecorder {
     /// Forgets the operations, after all keys were deleted. Only the writes that may still take effect stay.
     pub fn restart(&mut self) {
         let faults = self.faults.extract_if(.., |fault| fault.to.is_none()).collect();
-        // Clients may have written a key again since it was deleted.
-        let ownership = Ownership { has_old_values: true, ..self.ownership.clone() };
         // The ticks go on, so that an old ticket cannot stand for a new request.
-        let new =
-            HistoryRecorder { last: self.last, clients: self.clients, faults, ..Self::new(self.max_bytes, ownership) };
+        let new = HistoryRecorder::new(self.max_bytes, self.ownership.clone());
+        let new = HistoryRecorder { last: self.last, clients: self.clients, faults, begins_late: true, ..new };
         let old = std::mem::replace(self, new);
+        let now = old.last.and_then(|last| last.time).unwrap_or_default();
         for (index, mut operation) in old.operations.into_iter().enumerate() {
             if operation.outcome != Outcome::Indeterminate || !operation.action.is_write() {
                 continue;
             }
+            // Without the successes around it, its time would pass for an outage.
+            (operation.start, operation.end) = (self.next_moment(now), self.next_moment(now));
             // The value of that version is forgotten.
             if old.expected_versions.contains_key(&index) {
                 operation.action = Action::Write(operation.action.written().flatten());
@@ -206,12 +211,13 @@ impl HistoryRecorder {
         inexpressible.extend(self.replace_versions(&mut operations));
         operations.retain(|operation| operation.key.as_ref().is_none_or(|key| !inexpressible.contains(key)));
 
-        let shared_keys = self.ownership.explain_values(&mut operations);
+        let shared_keys = self.ownership.explain_values(&mut operations, self.begins_late);
         self.number_lines(&mut operations);
         let inexpressible_keys = inexpressible.into_iter().collect();
         RecordedHistory {
             operations,
             faults: self.faults.clone(),
+            begins_late: self.begins_late,
             omissions: Omissions { inexpressible_keys, shared_keys, is_full: self.is_full() },
         }
     }

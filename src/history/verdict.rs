@@ -42,7 +42,7 @@ pub struct Verdict {
 pub struct Omissions {
     /// The keys with a write that a history cannot express: a TTL, a transaction, or a condition on an unknown version.
     pub inexpressible_keys: Vec<Value>,
-    /// The keys that another program may write, and that had a value which the session cannot explain.
+    /// The keys that somebody else may change, and that had a value which the session cannot explain.
     pub shared_keys: Vec<Value>,
     /// True if later requests were not recorded for lack of memory.
     pub is_full: bool,

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{Action, Moment, Operation, Outcome, RecordedHistory, START_FAULT, STOP_FAULT};
+use super::{Action, FULL, LEFT_OUT, Moment, Omissions, Operation, Outcome, RecordedHistory, START_FAULT, STOP_FAULT};
 use crate::types::{Value, escape};
 
 /// The notation of a history's file.
@@ -19,15 +19,22 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
         events.extend([operation.start, operation.end].map(|moment| (moment, Subject::Operation(operation))));
     }
     for fault in &history.faults {
-        events.push((fault.from, Subject::Fault(START_FAULT, &fault.fault)));
-        events.extend(fault.to.map(|moment| (moment, Subject::Fault(STOP_FAULT, &fault.fault))));
+        events.push((fault.from, Subject::Nemesis(START_FAULT, &fault.fault)));
+        events.extend(fault.to.map(|moment| (moment, Subject::Nemesis(STOP_FAULT, &fault.fault))));
+    }
+    // At the end, so that the operations keep their lines.
+    let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
+    let left_out = Vec::from_iter(inexpressible_keys.iter().chain(shared_keys).map(|key| escape::word(key)));
+    if let Some(last) = events.iter().map(|(moment, _)| *moment).max() {
+        events.extend(left_out.iter().map(|key| (last, Subject::Nemesis(LEFT_OUT, key))));
+        events.extend(is_full.then_some((last, Subject::Nemesis(FULL, "later requests are missing"))));
     }
     // The sort is stable, so a fault that replaces another begins after the end of that one.
     events.sort_by_key(|(moment, _)| *moment);
 
     let line = |(moment, subject)| match subject {
         Subject::Operation(operation) => event(moment, operation, format),
-        Subject::Fault(function, name) => nemesis_event(moment, function, name, format),
+        Subject::Nemesis(function, name) => nemesis_event(moment, function, name, format),
     };
     events.into_iter().map(line).collect()
 }
@@ -35,8 +42,8 @@ pub fn write(history: &RecordedHistory, format: HistoryFormat) -> String {
 /// The thing that begins or ends on a line.
 enum Subject<'a> {
     Operation(&'a Operation),
-    /// The field `f`, and the name of the fault.
-    Fault(&'static str, &'a str),
+    /// The fields `f` and `value` of an event that no client has made.
+    Nemesis(&'static str, &'a str),
 }
 
 fn event(moment: Moment, operation: &Operation, format: HistoryFormat) -> String {

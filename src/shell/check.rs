@@ -58,7 +58,7 @@ fn read_and_judge(path: &Path, output: &mut Printer) -> Result<(RecordedHistory,
     let history = history.map_err(|error| failure(error.to_string(), "kvsim guide histories shows the format"))?;
     drop(text);
 
-    let verdict = history::judge(&history.operations, &mut |judged| report(judged, history.operations.len()));
+    let verdict = history.judge(&mut |judged| report(judged, history.operations.len()));
     Ok((history, verdict))
 }
 

@@ -90,7 +90,7 @@ impl SaveTarget {
         }
         let format = match &*extension(&self.path) {
             "html" => {
-                let verdict = recorded.judge();
+                let verdict = recorded.judge(&mut |_| ());
                 return self.write_verdict(&format!("kvsim> check  # on {store}"), recorded, &verdict, &notes);
             }
             "edn" => HistoryFormat::Edn,

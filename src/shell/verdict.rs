@@ -7,12 +7,13 @@ use crate::history::{Omissions, RecordedHistory};
 
 /// Judges a history that ends with a read of every key. Of these reads, `unread` have failed.
 pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
-    let verdict = history.judge();
+    let verdict = history.judge(&mut |_| ());
     let mut notes = caveats(history);
     if unread > 0 {
         let keys = counted(unread as u64, "key");
         notes.push(format!(
-            "{keys} could not be read, so the lost writes may be miscounted: end all faults, then check again"
+            "{keys} could not be read at the end; that may hide lost writes, and counts as an outage of reads: end all \
+             faults, then check again"
         ));
     }
     if !verdict.violations.is_empty() {
@@ -24,10 +25,13 @@ pub fn judge(history: &RecordedHistory, unread: usize) -> Response {
 /// Returns sentences on the requests that a history lacks.
 pub fn caveats(history: &RecordedHistory) -> Vec<String> {
     let mut notes = Vec::new();
+    if history.begins_late {
+        notes.push("the history begins at the last clear --data".to_owned());
+    }
     let Omissions { inexpressible_keys, shared_keys, is_full } = &history.omissions;
     for (keys, why) in [
         (inexpressible_keys, "a TTL, a transaction, or an --if-version that no answer had named"),
-        (shared_keys, "a value that kvsim did not write, and that may come from another program"),
+        (shared_keys, "a change that may come from another program or an earlier session"),
     ] {
         if !keys.is_empty() {
             let names: Vec<String> = keys.iter().map(|key| escape::abbreviated(key)).collect();

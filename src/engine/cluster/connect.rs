@@ -8,6 +8,7 @@ use crate::engine::EngineUrl;
 use crate::engine::adapter::{Access, Endpoint, NodeView, error, locked};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
+use crate::history::Ownership;
 use crate::types::Time;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
@@ -49,7 +50,7 @@ impl EngineCluster {
         *locked(&cluster.access.endpoints) = members;
         cluster.version = first.version.clone().unwrap_or_else(|| "(version unknown)".to_owned());
         cluster.prefix = format!("kvsim:{:08x}:", boot_id::random() as u32);
-        cluster.history = new_history(&cluster.prefix);
+        cluster.history = new_history(Ownership::Guest(cluster.prefix.clone()));
         cluster.url = Some(url.clone());
         cluster.room = url.kind.footprint().map(|it| Room::new(it, Arc::clone(&cluster.access), settings.room));
         Ok(cluster)

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Datum, Event, Place};
-use crate::history::{HistoryFault, Moment, START_FAULT, STOP_FAULT};
+use crate::history::{FULL, HistoryFault, LEFT_OUT, Moment, Omissions, START_FAULT, STOP_FAULT};
 use crate::types::Time;
 
 /// The part of an event of the nemesis that matters.
@@ -25,6 +25,14 @@ impl NemesisEvent {
         let moment = Moment { tick: last.map_or(1, |last| last.number), time };
         Some(NemesisEvent { function: text(&event.function)?, value: text(&event.value), moment })
     }
+}
+
+/// Removes the events in which kvsim says what a saved history lacks, and returns that.
+pub(super) fn take_omissions(events: &mut Vec<NemesisEvent>) -> Omissions {
+    let left_out = events.extract_if(.., |event| event.function == LEFT_OUT);
+    let inexpressible_keys = left_out.map(|event| event.value.unwrap_or_default().as_bytes().into()).collect();
+    let is_full = events.extract_if(.., |event| event.function == FULL).count() > 0;
+    Omissions { inexpressible_keys, shared_keys: Vec::new(), is_full }
 }
 
 /// Returns the faults, in the order of their first events.

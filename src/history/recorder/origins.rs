@@ -1,30 +1,43 @@
 //! Explains the values that a session has found, but not written.
 //!
-//! The first value that it finds on a key may be older than the session. A later one may come from another program, if
-//! that can write the key. Any other is the store's fault, and stays in the history for the verdict to find.
+//! The first value that it finds on a key may be older than the session. A later one may come from somebody else: another
+//! program, or an earlier session with its TTLs and its indeterminate writes. Where nobody else can be the cause, the
+//! value stays in the history for the verdict to find.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::history::{Action, Moment, Operation, Outcome};
 use crate::types::{Time, Value, parse_integer};
 
-/// The session's knowledge of who else writes the store's keys. By default nobody does, and nobody has.
+/// The session's knowledge of who else changes the store's keys. Such keys are *shared*.
 #[derive(Clone, Debug, Default)]
-pub struct Ownership {
-    /// Only the session writes the keys that begin with this. The others are *shared*.
-    pub own_prefix: String,
-    /// True if its own keys may have values when the history begins, as shared keys always may.
-    pub has_old_values: bool,
+pub enum Ownership {
+    /// Nobody does: the store is new, and only the session reaches it.
+    #[default]
+    Exclusive,
+    /// The store is a data directory that an earlier session has written. All keys are shared with that.
+    Inherited,
+    /// The session has started the store. Other programs may write the keys that lack this prefix.
+    Host(String),
+    /// Other programs use the keys that lack this prefix. They may also delete any of these at any time.
+    Guest(String),
 }
 
 impl Ownership {
-    /// Puts initial values before the `operations`. Removes the shared keys that another program has changed, and returns
-    /// these in byte order.
-    pub(super) fn explain_values(&self, operations: &mut Vec<Operation>) -> Vec<Value> {
-        let is_shared = |key: &Value| !key.starts_with(self.own_prefix.as_bytes());
+    fn is_shared(&self, key: &[u8]) -> bool {
+        match self {
+            Ownership::Exclusive => false,
+            Ownership::Inherited => true,
+            Ownership::Host(prefix) | Ownership::Guest(prefix) => !key.starts_with(prefix.as_bytes()),
+        }
+    }
+
+    /// Puts initial values before the `operations`: those of shared keys, and of all if the history `begins_late`.
+    /// Removes the shared keys that somebody else has changed, and returns these in byte order.
+    pub(super) fn explain_values(&self, operations: &mut Vec<Operation>, begins_late: bool) -> Vec<Value> {
         let mut by_key: HashMap<&Value, Vec<&Operation>> = HashMap::new();
         for operation in operations.iter() {
-            if let Some(key) = operation.key.as_ref().filter(|key| self.has_old_values || is_shared(key)) {
+            if let Some(key) = operation.key.as_ref().filter(|key| begins_late || self.is_shared(key)) {
                 by_key.entry(key).or_default().push(operation);
             }
         }
@@ -32,8 +45,8 @@ impl Ownership {
         let mut changed = BTreeSet::new();
         let mut initial = Vec::new();
         for (key, operations) in BTreeMap::from_iter(by_key) {
-            let values = initial_values(&operations);
-            if is_shared(key) && has_foreign_value(&operations, &values) {
+            let values = self.initial_values(&operations);
+            if self.is_shared(key) && self.has_foreign_value(&operations, &values) {
                 changed.insert(key.clone());
             } else if values.iter().any(Option::is_some) {
                 initial.extend(values.into_iter().map(|value| (key.clone(), value)));
@@ -58,34 +71,43 @@ impl Ownership {
         operations.splice(..0, initial);
         changed.into_iter().collect()
     }
-}
 
-/// Returns the values that a key may have had at first: those found by an operation that may be its first.
-fn initial_values(operations: &[&Operation]) -> BTreeSet<Option<Value>> {
-    let done = || operations.iter().filter(|operation| operation.outcome == Outcome::Done);
-    let first_end = done().map(|operation| operation.end).min();
-    done().filter(|operation| Some(operation.start) <= first_end).filter_map(|operation| found(operation)).collect()
-}
-
-/// Returns true if an operation has found a value that is not an `initial` one, and that no other has tried to write.
-fn has_foreign_value(operations: &[&Operation], initial: &BTreeSet<Option<Value>>) -> bool {
-    let mut known: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
-    known.extend(initial.iter().cloned());
-    // If the first operation is a write, to find no value means that the store has lost it.
-    known.extend(initial.is_empty().then_some(None));
-    let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
-
-    let is_known = |value: &Option<Value>| {
-        known.contains(value) || (has_unknown_sum && value.as_deref().and_then(parse_integer).is_some())
-    };
-    let mut done = operations.iter().filter(|operation| operation.outcome == Outcome::Done);
-    done.any(|it| [it.action.found(), found(it)].into_iter().all(|value| value.is_some_and(|value| !is_known(&value))))
-}
-
-/// Returns the value that a done operation has found. An increment from 0 needs none.
-fn found(operation: &Operation) -> Option<Option<Value>> {
-    match operation.action {
-        Action::Increment { by, sum } if sum == Some(by) => Some(None),
-        _ => operation.action.found(),
+    /// Returns the values that a key may have had at first: those found by an operation that may be its first.
+    fn initial_values(&self, operations: &[&Operation]) -> BTreeSet<Option<Value>> {
+        let done = || operations.iter().filter(|operation| operation.outcome == Outcome::Done);
+        let first_end = done().map(|operation| operation.end).min();
+        // An increment does not tell 0 from no value. On a store that the session has started, no value is likelier.
+        let found = |it: &&Operation| match self {
+            Ownership::Host(_) if is_increment_from_zero(it) => Some(None),
+            _ => it.action.found(),
+        };
+        done().filter(|operation| Some(operation.start) <= first_end).filter_map(found).collect()
     }
+
+    /// Returns true if an operation has found a value that is not an `initial` one, and that no other has tried to write.
+    fn has_foreign_value(&self, operations: &[&Operation], initial: &BTreeSet<Option<Value>>) -> bool {
+        let written: HashSet<Option<Value>> = operations.iter().filter_map(|it| it.action.written()).collect();
+        let has_unknown_sum = operations.iter().any(|it| matches!(it.action, Action::Increment { sum: None, .. }));
+        let done = || operations.iter().filter(|operation| operation.outcome == Outcome::Done);
+        let first_written = done().filter(|it| it.action.is_write()).map(|write| write.end).min();
+
+        let is_known = |operation: &Operation, value: Option<Value>| match &value {
+            _ if written.contains(&value) => true,
+            Some(bytes) => initial.contains(&value) || (has_unknown_sum && parse_integer(bytes).is_some()),
+            None if matches!(self, Ownership::Guest(_)) => {
+                initial.contains(&None) && first_written.is_none_or(|end| operation.start < end)
+            }
+            // If the first operation is a write, to find no value means that the store has lost it.
+            None => initial.is_empty() || initial.contains(&None),
+        };
+        let is_explained = |it: &Operation| {
+            it.action.found().is_none_or(|value| is_known(it, value))
+                || (is_increment_from_zero(it) && is_known(it, None))
+        };
+        !done().all(|operation| is_explained(operation))
+    }
+}
+
+fn is_increment_from_zero(operation: &Operation) -> bool {
+    matches!(operation.action, Action::Increment { by, sum } if sum == Some(by))
 }

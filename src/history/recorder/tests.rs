@@ -61,12 +61,17 @@ fn key_with_ttl_keeps_history_from_passing() {
     let history = recorder.history();
     assert_eq!(history.omissions.inexpressible_keys, [Value::from(&b"expiring"[..])]);
     assert_eq!(Vec::from_iter(history.operations.iter().map(|operation| operation.line)), [1, 3]);
-    assert_eq!(history.judge().is_linearizable(), None);
+    assert_eq!(history.judge(&mut |_| ()).is_linearizable(), None);
+    for format in [HistoryFormat::Edn, HistoryFormat::JsonLines] {
+        let saved = read(&write(&history, format), &mut |_| ()).unwrap();
+        assert_eq!((&saved.omissions, saved.faults.len()), (&history.omissions, 0));
+    }
 }
 
 /// Judges steps on one key: `=v` writes v, `+n` is an increment that returns n, and `v` reads v. A saved file must agree.
-fn decision(name: &str, has_old_values: bool, steps: &str) -> Option<bool> {
-    let mut recorder = HistoryRecorder::new(usize::MAX, Ownership { own_prefix: "own".to_owned(), has_old_values });
+fn decision(ownership: Ownership, steps: &str) -> Option<bool> {
+    let name = "key";
+    let mut recorder = HistoryRecorder::new(usize::MAX, ownership);
     for step in steps.split(' ') {
         let (action, answer) = match step.as_bytes() {
             [b'=', value @ ..] => (put(value), written()),
@@ -86,28 +91,33 @@ fn decision(name: &str, has_old_values: bool, steps: &str) -> Option<bool> {
         let saved = read(&write(&history, format), &mut |_| ()).unwrap();
         // The proofs differ in their ticks.
         let figures = |verdict| Verdict { violations: Vec::new(), ..verdict };
-        assert_eq!(figures(judge(&saved.operations, &mut |_| ())), figures(history.judge()), "{steps}");
+        assert_eq!(figures(saved.judge(&mut |_| ())), figures(history.judge(&mut |_| ())), "{steps}");
     }
-    history.judge().is_linearizable()
+    history.judge(&mut |_| ()).is_linearizable()
 }
 
 #[test]
 fn only_evidence_accuses_the_store() {
     let (yes, no, undecided) = (Some(true), Some(false), None);
-    // On a key of the session that was empty, on one that may have had a value, and on a shared one.
-    for (steps, expected) in [
-        ("nil =a a", [yes, yes, yes]),
-        ("on =off =on on", [no, yes, yes]),
-        ("+6 +7 7", [no, yes, yes]),
-        ("+1 +2 2", [yes, yes, yes]),
-        ("=a garbage", [no, no, undecided]),
-        ("on nil", [no, no, undecided]),
-        ("+1 +5", [no, no, undecided]),
-        ("=a nil", [no, no, no]),
-        ("on =off on", [no, no, no]),
-        ("+1 +2 +3 +4 1", [no, no, no]),
+    let owners = |prefix: &str| [Ownership::Host(prefix.to_owned()), Ownership::Guest(prefix.to_owned())];
+    // On a key of the session's own; then on a shared one: inherited, as a host, and as a guest.
+    for (steps, own, expected) in [
+        ("nil =a a", yes, [yes, yes, yes]),
+        ("on =off =on on", no, [yes, yes, yes]),
+        ("+6 +7 7", no, [yes, yes, yes]),
+        ("+1 +2 2", yes, [yes, yes, yes]),
+        ("=a garbage", no, [undecided, undecided, undecided]),
+        ("on nil", no, [undecided, undecided, undecided]),
+        ("+1 +5", no, [undecided, undecided, undecided]),
+        ("+1 nil", no, [undecided, no, undecided]),
+        ("=a nil", no, [no, no, undecided]),
+        ("nil =a nil", no, [no, no, undecided]),
+        ("on =off on", no, [no, no, no]),
+        ("+1 +2 +3 +4 1", no, [no, no, no]),
     ] {
-        let decisions = [decision("own", false, steps), decision("own", true, steps), decision("other", false, steps)];
+        let ([own_host, own_guest], [host, guest]) = (owners("key"), owners("other"));
+        assert_eq!([Ownership::Exclusive, own_host, own_guest].map(|it| decision(it, steps)), [own; 3], "{steps}");
+        let decisions = [Ownership::Inherited, host, guest].map(|ownership| decision(ownership, steps));
         assert_eq!(decisions, expected, "{steps}");
     }
 }
@@ -115,12 +125,12 @@ fn only_evidence_accuses_the_store() {
 /// The read that ends first has seen the write, and the other has seen the old value.
 #[test]
 fn any_early_read_may_show_the_initial_value() {
-    let mut recorder = HistoryRecorder::new(usize::MAX, Ownership { has_old_values: true, ..Ownership::default() });
+    let mut recorder = HistoryRecorder::new(usize::MAX, Ownership::Inherited);
     let [slow, write] = [KeyAction::Get, put(b"new")].map(|action| recorder.begin(&key("a"), &action, None, Time(1)));
     record(&mut recorder, "a", &KeyAction::Get, &found(b"new"));
     recorder.end(write, written().as_ref(), Time(1));
     recorder.end(slow, found(b"old").as_ref(), Time(1));
-    assert_eq!(recorder.history().judge().is_linearizable(), Some(true));
+    assert_eq!(recorder.history().judge(&mut |_| ()).is_linearizable(), Some(true));
 }
 
 #[test]
@@ -134,7 +144,7 @@ fn condition_on_a_version_is_judged_by_its_value() {
         }
         let change = KeyChange::Write { value: None, condition: Condition::Version(version(expected)) };
         record(&mut recorder, "a", &KeyAction::Change(change), &written());
-        recorder.history().judge().is_linearizable()
+        recorder.history().judge(&mut |_| ()).is_linearizable()
     };
     assert_eq!([1, 2, 3].map(decision), [Some(false), Some(true), None]);
 }
@@ -160,10 +170,12 @@ fn restart_keeps_writes_that_may_still_come() {
     recorder.restart();
     record(&mut recorder, "a", &put(b"new"), &written());
     recorder.end(old, written().as_ref(), Time(1));
-    record(&mut recorder, "a", &KeyAction::Get, &found(b"late"));
+    let read = recorder.begin(&key("a"), &KeyAction::Get, None, Time::SECOND);
+    recorder.end(read, found(b"late").as_ref(), Time::SECOND);
 
-    let verdict = recorder.history().judge();
+    let verdict = recorder.history().judge(&mut |_| ());
     assert_eq!((verdict.is_linearizable(), verdict.done, verdict.indeterminate), (Some(true), 2, 1));
+    assert_eq!(verdict.write_outage.unwrap().length, Time(0));
 }
 
 #[test]
