@@ -19,6 +19,7 @@ use self::layers::{Layer, RingSettings};
 use crate::api::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::command::Response;
 use crate::command::findings::{FigureTable, Findings};
+use crate::command::numbers::counted;
 use crate::command::render::{Column, TextStyle, text};
 use crate::history::{RecordedHistory, Verdict};
 use crate::types::escape;
@@ -91,7 +92,11 @@ impl FindingsPage {
     pub fn of_verdict(command: &str, history: &RecordedHistory, verdict: &Verdict, notes: &[String]) -> FindingsPage {
         let (text, plots) = verdict_with_pictures(history, verdict, notes);
         let mut lines = text.lines().map(str::to_owned);
-        let headline = lines.next().unwrap_or_default();
+        let mut headline = lines.next().unwrap_or_default();
+        // The other figures come after the pictures.
+        if verdict.anomalies.lost_writes > 0 {
+            headline = format!("{}; {headline}", counted(verdict.anomalies.lost_writes, "lost write"));
+        }
         FindingsPage { command: command.to_owned(), headline, tables: Vec::new(), plots, remarks: lines.collect() }
     }
 }

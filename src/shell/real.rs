@@ -69,6 +69,8 @@ pub fn run_engines(
             started => started?,
         };
         session.set_interrupt(interrupt.clone());
+        // All engines run the same lines, and would save to the same file.
+        session.save_prefix = format!("{name}-");
 
         let mut ran = run_script(&mut session, options, false);
         if matches!(ran, Ok(Flow::Continue | Flow::Exit)) {
@@ -98,11 +100,17 @@ pub fn run_engines(
 
 /// Checks the history, and returns the engine's version with the verdict. Returns `None` after Ctrl-C.
 fn final_verdict(session: &mut Session) -> Result<Option<(String, Verdict)>, ShellError> {
-    let (version, checked) = match &mut session.subject {
-        Subject::Engine(cluster) => (cluster.version.clone(), engine::check(cluster, &mut session.output)),
-        Subject::Simulated(simulated) => {
-            (env!("CARGO_PKG_VERSION").to_owned(), simulated.check_history(&mut session.output))
-        }
+    let version = match &session.subject {
+        Subject::Engine(cluster) => cluster.version.clone(),
+        _ => env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    // Another check would read all keys again, and count these reads too.
+    if let Some(verdict) = session.last_verdict.take() {
+        return Ok(Some((version, verdict)));
+    }
+    let checked = match &mut session.subject {
+        Subject::Engine(cluster) => engine::check(cluster, &mut session.output),
+        Subject::Simulated(simulated) => simulated.check_history(&mut session.output),
         Subject::Live(_) => return Ok(None),
     };
     if session.interrupt.is_set() {

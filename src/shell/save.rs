@@ -1,5 +1,6 @@
 //! `save FILE` and `--save FILE`. The extension of the name decides what is written.
 
+use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -216,6 +217,15 @@ pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), Command
         return Err(not_written(path, "this is inside the data directory", "choose a path outside it"));
     }
     Ok(())
+}
+
+/// Puts a text in front of a file's name.
+pub fn add_prefix(path: &mut PathBuf, prefix: &str) {
+    if let Some(name) = path.file_name().filter(|_| !prefix.is_empty()) {
+        let mut prefixed = OsString::from(prefix);
+        prefixed.push(name);
+        path.set_file_name(prefixed);
+    }
 }
 
 /// Follows symbolic links, if the file exists.

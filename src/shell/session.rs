@@ -23,6 +23,7 @@ use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse, paths};
 use crate::engine::EngineCluster;
+use crate::history::Verdict;
 use crate::remote::LiveClient;
 use crate::types::clock::time::MonotonicClock;
 use crate::types::{ErrorCode, Key};
@@ -155,6 +156,10 @@ pub struct Session {
     pub failures: u64,
     /// The number of those that are undecided verdicts.
     undecided: u64,
+    /// The verdict of the last command, or of the last before a `save`.
+    pub last_verdict: Option<Verdict>,
+    /// The text in front of the name of each file that `save` writes.
+    pub save_prefix: String,
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
     names: KnownNames,
@@ -178,6 +183,8 @@ impl Session {
             has_data_input: false,
             failures: 0,
             undecided: 0,
+            last_verdict: None,
+            save_prefix: String::new(),
             sourcing: Vec::new(),
             names: KnownNames::default(),
             roles: Roles::default(),
@@ -401,6 +408,10 @@ impl Session {
     fn run_command(&mut self, mut parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
         let name = parsed.spec.name;
         self.track_keys(&mut parsed.command);
+        match &mut parsed.command {
+            Command::Save { path, .. } => save::add_prefix(path, &self.save_prefix),
+            _ => self.last_verdict = None,
+        }
 
         // The `--save` of a query is checked before its long work.
         let confirm = |question: &str| self.editor.as_mut().is_some_and(|editor| editor.confirm(question));
@@ -440,13 +451,7 @@ impl Session {
 
         let flow = match answer {
             Ok(response) => {
-                // A lesson shows failures on purpose.
-                if !response.ok() && context.origin != LineOrigin::Lesson {
-                    self.failures += 1;
-                    let is_undecided =
-                        matches!(&response, Response::Judged { verdict, .. } if verdict.is_linearizable().is_none());
-                    self.undecided += u64::from(is_undecided);
-                }
+                self.count_response(&response, context.origin);
                 self.output.answer(name, &response)?;
                 // Tips are only for lines that are typed at the prompt, outside a lesson.
                 if self.editor.is_some() && self.lesson.is_none() && context.number.is_none() {
@@ -470,6 +475,19 @@ impl Session {
             self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
         }
         Ok(flow)
+    }
+
+    /// Keeps what the end of the session needs to know of a response.
+    fn count_response(&mut self, response: &Response, origin: LineOrigin) {
+        let verdict = if let Response::Judged { verdict, .. } = response { Some(&**verdict) } else { None };
+        // A lesson shows failures on purpose.
+        if !response.ok() && origin != LineOrigin::Lesson {
+            self.failures += 1;
+            self.undecided += u64::from(verdict.is_some_and(|verdict| verdict.is_linearizable().is_none()));
+        }
+        if verdict.is_some() {
+            self.last_verdict = verdict.cloned();
+        }
     }
 
     /// Prints what has happened beside a command, and counts the clients that have failed.

@@ -92,3 +92,12 @@ fn undecided_verdict_has_its_own_exit_code() {
         assert_eq!(output.status.code(), Some(code), "{commands}");
     }
 }
+
+#[test]
+fn comparison_checks_once_and_saves_each_history() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("a.kvsim"), "put a 1\ncheck --history\nsave h.edn\n").unwrap();
+    let run = Run::of(kvsim(directory.path()).args(["run", "a.kvsim", "--engine", "sim,kvsim", "--timeout", PATIENT]));
+    assert_eq!((run.codes(), run.field("check", "done")), (vec![], vec![Value::from(2); 2]));
+    assert!(["sim-h.edn", "kvsim-h.edn"].iter().all(|name| directory.path().join(name).exists()));
+}

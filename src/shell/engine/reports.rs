@@ -199,6 +199,13 @@ pub fn comparison(runs: &[(&str, String, Verdict)], left_out: &[(&str, String)])
         remarks.push(format!("On {engine}, {keys} could not be read at the end, so more writes may be lost."));
     }
     let headline = format!("the verdicts of {}", plural(runs.len(), "engine"));
+    let outage = |(engine, _, verdict): &(&str, String, Verdict)| {
+        Some(format!("{engine} {}", timespan(verdict.write_outage.as_ref()?.length)))
+    };
+    let outages = Vec::from_iter(runs.iter().filter_map(outage));
+    if !outages.is_empty() {
+        remarks.insert(0, format!("The longest outage of writes: {}.", outages.join(", ")));
+    }
     remarks.extend(left_out.iter().map(|(engine, why)| format!("{engine} is left out: {why}")));
     let fields = vec![("left_out", left_out.iter().map(|(engine, _)| *engine).collect())];
     let findings = with_table(headline, "rows", runs.iter().map(row).collect(), remarks);
