@@ -286,7 +286,9 @@ pub(super) fn reworded_flags(subcommand: &str) -> Vec<Arg> {
             ("benchmark", "nodes") => "Number of nodes [default: 5]",
             ("benchmark", "save") => "With --curve: save it as a page (.html) or a picture (.svg)",
             ("benchmark", "capacity") => "With --curve: requests that each node serves per second [default: 1000]",
-            ("benchmark", "engine") => "Instead, measure a new cluster of this store, as benchmark does at its prompt",
+            ("benchmark", "engine") => {
+                "Instead, measure a new cluster of this store, with fixed workloads on 1,000 keys. This and --connect take --ops, but no other option that shapes the load"
+            }
             ("check", "save") => "Save the verdict as a page (.html)",
             _ => return None,
         };

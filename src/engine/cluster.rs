@@ -182,7 +182,9 @@ impl EngineCluster {
     pub fn remove_prefix(&mut self, prefix: &str) -> Result<u64, Error> {
         self.delete_all(prefix).map_err(|failure| {
             let url = self.url.as_ref().map_or_else(String::new, EngineUrl::to_string);
-            let hint = format!("when the cluster serves again: kvsim --connect {url} --remove-prefix {prefix}");
+            let hint = format!(
+                "when the cluster serves again, and with the same login: kvsim --connect {url} --remove-prefix {prefix}"
+            );
             Error::Relayed(failure.diagnostic().hint(hint).context("kvsim's own keys were not removed"))
         })
     }
@@ -521,7 +523,9 @@ impl EngineCluster {
         self.check_levels(level_if(options.reads > 0.0), level_if(options.reads < 1.0))?;
 
         let permit = self.admit(Demand::of_clients(&options, workload::client_count(options.load)))?;
-        self.use_prefix()?;
+        if options.reads < 1.0 {
+            self.use_prefix()?;
+        }
         let (access, prefix) = (Arc::clone(&self.access), self.prefix.clone() + prefix);
         Ok(ClientsPlan {
             engine: self.engine,

@@ -43,6 +43,8 @@ pub trait Gauge: Send {
 pub struct Space {
     pub used: u64,
     pub limit: u64,
+    /// The bytes that the next new key may take at once, because a table of all keys has to grow.
+    pub leap: u64,
     /// The number of keys that it has ever evicted.
     pub evictions: u64,
     /// True if it refuses writes until an operator has made room.
@@ -224,7 +226,8 @@ impl Account {
         let cost = self.cost(1, (key.len() + written) as u64);
         let growth = cost.saturating_sub(self.charges.get(&hash).copied().unwrap_or(0));
         if growth > self.left {
-            let message = format!("kvsim has used up its share of the room, about {}", size(self.taken + self.left));
+            let message =
+                format!("kvsim has used up its share of {}, by a high estimate", size(self.taken + self.left));
             return Err(Error::Relayed(self.refusal(message, growth)));
         }
         if growth > 0 && !self.footprint.keeps_revisions {
@@ -279,7 +282,8 @@ impl Account {
                 "write less, free some space or raise the store's limit: even --room ends at {GRANTED_CEILING} % of it"
             )
         } else {
-            let megabytes = self.taken.saturating_add(needed).saturating_mul(2).div_ceil(1_000_000).max(10);
+            let wanted = self.taken.saturating_add(needed).saturating_mul(2).max(10_000_000);
+            let megabytes = wanted.min(self.taken.saturating_add(self.headroom(GRANTED_CEILING))).div_ceil(1_000_000);
             format!(
                 "if the store can spare it, allow kvsim more: start it with --room SIZE, such as --room {megabytes}MB"
             )
@@ -289,7 +293,7 @@ impl Account {
 }
 
 fn headroom(space: &Space, percent: u64) -> u64 {
-    (space.limit / 100 * percent).saturating_sub(space.used)
+    (space.limit / 100 * percent).saturating_sub(space.used + space.leap)
 }
 
 fn size(bytes: u64) -> String {

@@ -102,3 +102,12 @@ fn key_cleaner_gets_the_password_unseen() {
     assert!(was_filled && !cleaner.unwrap().contains("sesame"), "{cleaner:?}");
     assert!(eventually(|| server.cli("-n 2 DBSIZE") == "0"));
 }
+
+#[test]
+#[ignore = "needs Redis: .ci/test-engines runs it"]
+fn user_who_cannot_delete_leaves_no_keys() {
+    let server = Server::redis();
+    server.cli("ACL SETUSER app on nopass ~* +@all -del");
+    assert_eq!(server.run_as("app", "fill 5; clients 1 --mix 100/0 --for 100ms").codes(), ["KV-E122"]);
+    assert_eq!(server.cli("DBSIZE").trim(), "0");
+}

@@ -98,7 +98,7 @@ pub fn frequent_error(FrequentError { error, count }: &FrequentError) -> String 
 fn caveats(out: &mut TextWriter, report: &ClientsReport) {
     let ClientsOptions { keys, value_size, .. } = report.options;
     let reads = report.operations.last().map_or(0, |get| get.ok);
-    if value_size > 0 && report.empty_reads > reads / 10 {
+    if value_size > 0 && report.empty_reads > reads / 10 && report.stopped_by.is_none() {
         let load = format!("clients 8 --workload {} --keys {keys} --value-size {value_size}", Ycsb::Load.name());
         out.line(&format!(
             "{} of the reads found no value; to write all keys first: {load}",

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use super::{EngineCluster, EngineSettings, new_history};
-use crate::api::{Error, ErrorCode};
+use crate::api::{Error, ErrorCode, KeyAction};
 use crate::engine::EngineUrl;
-use crate::engine::adapter::{Access, Endpoint, NodeView, error, locked};
+use crate::engine::adapter::{Access, Endpoint, NodeView, Request, error, locked};
 use crate::engine::process::KeyCleaner;
 use crate::engine::room::{Demand, Permit, Room};
 use crate::history::Ownership;
-use crate::types::Time;
 use crate::types::clock::boot_id;
 use crate::types::clock::time::MonotonicClock;
+use crate::types::{Key, Time};
 
 impl EngineCluster {
     /// Connects to a running cluster, and finds its other nodes. `login` is a user and a password, for a URL without them.
@@ -88,7 +88,10 @@ impl EngineCluster {
     pub(super) fn use_prefix(&mut self) -> Result<(), Error> {
         let Some(url) = self.url.as_ref().filter(|_| !self.is_prefix_used) else { return Ok(()) };
         // Other errors pass: a cluster that is down now can serve again before the session ends.
-        if let Err(failure) = self.client.check_can_scan(&self.prefix)
+        let (unused, level) = (Key::new(&self.prefix)?, self.engine.default_levels().write);
+        let can_scan = self.client.check_can_scan(&self.prefix);
+        if let Err(failure) =
+            can_scan.and_then(|()| self.client.call(&Request::new(&unused, &KeyAction::Delete, level)))
             && failure.code() == ErrorCode::AccessDenied
         {
             return Err(Error::Relayed(failure.diagnostic().context("kvsim could not remove its own keys afterwards")));

@@ -46,7 +46,7 @@ impl Gauge for QuotaGauge {
         };
         let has_alarm = items(&status["errors"]).iter().any(|it| it.as_str().is_some_and(|it| it.contains("NOSPACE")));
         // etcd compares the whole file with the quota, also the pages that a compaction has freed.
-        Ok(Space { used: number(&status["dbSize"]), limit, evictions: 0, has_alarm })
+        Ok(Space { used: number(&status["dbSize"]), limit, leap: 0, evictions: 0, has_alarm })
     }
 }
 

@@ -7,7 +7,7 @@ const REVISIONS: Footprint = Footprint { per_client: None, keeps_revisions: true
 
 /// Returns the report of a node with a limit of 100 MB.
 fn using(megabytes: u64) -> Space {
-    Space { used: megabytes * MB, limit: 100 * MB, evictions: 7, has_alarm: false }
+    Space { used: megabytes * MB, limit: 100 * MB, leap: 0, evictions: 7, has_alarm: false }
 }
 
 fn admit(account: &mut Account, spaces: &[Option<Space>], demand: Demand) -> Result<(), Error> {
@@ -85,5 +85,5 @@ fn flag_is_offered_only_if_it_helps() {
         let refused = admit(&mut Account::new(&CACHE, None), &[Some(using(used))], Demand::of_puts(1, 10 * MB));
         refused.unwrap_err().diagnostic().hint.unwrap()
     };
-    assert!(hint(60).ends_with("--room 41MB") && hint(80).starts_with("write less"));
+    assert!(hint(60).ends_with("--room 30MB") && hint(80).starts_with("write less"));
 }

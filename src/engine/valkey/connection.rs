@@ -139,6 +139,9 @@ impl Connection {
             denied(&self.node, why)
         } else if why.starts_with("READONLY") {
             Error::Relayed(refused(&self.node, why).diagnostic().hint("send writes to its primary"))
+        } else if why.starts_with("WRONGTYPE") {
+            let hint = "the key holds a list, a hash or the like: use the store's own client";
+            Error::Relayed(refused(&self.node, why).diagnostic().hint(hint))
         } else if why.starts_with("OOM") {
             full(&self.node, why, false)
         } else {

@@ -36,7 +36,10 @@ fn parse(info: &str) -> Option<Space> {
     // Zero stands for no limit, or for an unknown one.
     let limits = ["maxmemory", "total_system_memory"].into_iter().filter_map(number).filter(|limit| *limit > 0);
     let evictions = number("evicted_keys").unwrap_or(0);
-    Some(Space { used: number("used_memory")?, limit: limits.min()?, evictions, has_alarm: false })
+    // A line such as `db0:keys=7,expires=0`. A full hash table is replaced by one with two pointers for each key.
+    let keys = |line: &str| line.strip_prefix("db")?.split_once(":keys=")?.1.split(',').next()?.parse::<u64>().ok();
+    let leap = info.lines().filter_map(keys).max().unwrap_or(0).saturating_mul(16);
+    Some(Space { used: number("used_memory")?, limit: limits.min()?, leap, evictions, has_alarm: false })
 }
 
 #[cfg(test)]
@@ -49,5 +52,11 @@ mod tests {
         assert_eq!(limit("total_system_memory:900\r\nmaxmemory:50\r\n"), Some(50));
         assert_eq!(limit("total_system_memory:900\r\nmaxmemory:0\r\n"), Some(900));
         assert_eq!(limit("maxmemory:0\r\n"), None);
+    }
+
+    #[test]
+    fn growth_of_the_hash_table_is_reserved() {
+        let space = parse("used_memory:1\r\nmaxmemory:9\r\ndb0:keys=2,expires=0\r\ndb3:keys=65530,expires=0\r\n");
+        assert_eq!(space.map(|space| space.leap), Some(1_048_480));
     }
 }
