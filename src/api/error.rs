@@ -499,6 +499,13 @@ pub(crate) fn reword_for_plan(error: Error) -> Error {
 
 /// Returns a phrase such as `got 1 of the 2 answers needed (node2: down)`.
 fn too_few(acks: &[String], needed: usize, missing: &[(String, Cow<'static, str>)]) -> String {
+    if acks.len() >= needed {
+        let got = format!("got {} {}", acks.len(), answers(acks.len()));
+        return format!(
+            "{got}, but a ring change needs {needed} from both the old and the new replicas{}",
+            reasons(missing)
+        );
+    }
     format!("got {} of the {needed} {} needed{}", acks.len(), answers(needed), reasons(missing))
 }
 

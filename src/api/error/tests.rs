@@ -7,6 +7,12 @@ fn label() -> String {
 }
 
 #[test]
+fn ring_change_explains_enough_answers() {
+    let error = Error::ReadTimeout { needed: 1, acks: vec![label()], missing: Vec::new(), restore: None };
+    assert!(error.to_string().contains("got 1 answer, but a ring change needs 1 from both"), "{error}");
+}
+
+#[test]
 fn messages_match_snapshot() {
     let missing = || vec![("node2".to_owned(), "down".into()), ("node3".to_owned(), "KV-E120 disk full".into())];
     let acks = || vec!["node1".to_owned()];
