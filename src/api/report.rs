@@ -131,8 +131,9 @@ pub struct ReadReport {
 pub struct MissedWrite {
     /// The write.
     pub write: WriteSummary,
-    /// The time from its acknowledgement to the start of the read.
-    pub before: Time,
+    /// The time from its acknowledgement to the start of the read. `None` if it was found in a data directory, which does
+    /// not tell whether it was acknowledged.
+    pub before: Option<Time>,
 }
 
 /// The result of a successful client operation.

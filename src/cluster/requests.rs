@@ -247,9 +247,10 @@ impl Cluster {
         let value = entry.and_then(|entry| entry.visible(self.world.now_at(node))).cloned();
 
         let missed = self.observers.checkers.acks.missed(key, (version, value.is_some()), started);
+        let is_recovered = || self.observers.checkers.acks.newest(key).is_some_and(|write| write.guarantee.is_none());
         let missed = missed.map(|write| MissedWrite {
             write: write_summary(&self.world, &write),
-            before: started.since(write.acknowledged),
+            before: (!is_recovered()).then(|| started.since(write.acknowledged)),
         });
 
         Some(OpReport::Read(ReadReport {

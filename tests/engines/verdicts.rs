@@ -101,3 +101,13 @@ fn comparison_checks_once_and_saves_each_history() {
     assert_eq!((run.codes(), run.field("check", "done")), (vec![], vec![Value::from(2); 2]));
     assert!(["sim-h.edn", "kvsim-h.edn"].iter().all(|name| directory.path().join(name).exists()));
 }
+
+#[test]
+fn late_write_of_an_earlier_session_accuses_nobody() {
+    let directory = tempfile::tempdir().unwrap();
+    let run = |commands| kvsim(directory.path()).args(["--data-dir", "data", "-c", commands]).output().unwrap();
+    run("put a 1; kill node2; kill node3; put a 2");
+    let output = run("kill node1; get a; restart node1; kill node3; get a; restart node3; check --history");
+    let printed = cli::text(&output.stdout);
+    assert!(printed.contains("2 was written in an earlier session") && printed.contains("undecided"), "{printed}");
+}

@@ -152,8 +152,11 @@ pub(super) fn lost_writes(out: &mut TextWriter, writes: &[LostWrite]) {
 pub(super) fn read_anomalies(out: &mut TextWriter, read: &ReadReport) {
     if let Some(missed) = &read.missed {
         let what = written(&missed.write, |value| value, "a delete", "a newer value");
-        let when = if missed.before == Time(0) { "just before".into() } else { timespan(missed.before) + " earlier" };
-        out.line(&format!("stale: {what} was acknowledged {when}"));
+        out.line(&match missed.before {
+            Some(Time(0)) => format!("stale: {what} was acknowledged just before"),
+            Some(before) => format!("stale: {what} was acknowledged {} earlier", timespan(before)),
+            None => format!("stale: {what} was written in an earlier session, and may have been acknowledged"),
+        });
     }
     lost_writes(out, &read.lost);
 }
