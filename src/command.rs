@@ -3,6 +3,7 @@
 //! 1. [`split`] cuts a line into statements and words.
 //! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
 //! 3. [`execute()`] runs it on a [`Backend`](crate::api::Backend), and returns a [`Response`], which is data.
+//!    A backend that lacks what the command needs refuses it, and [`availability`] says what to do instead.
 //! 4. [`render`] turns the response into text or JSON.
 //!
 //! No step imports from a later one. Below them all are [`error`], [`units`] (reads numbers), [`numbers`] (writes
@@ -38,11 +39,11 @@ mod transaction;
 pub mod units;
 pub mod wrap;
 
-pub use availability::alternative;
+pub use availability::RealCluster;
 pub use error::{CommandError, UsageError};
 pub use execute::{execute, repeat};
 pub use files::FileAccess;
-pub use grammar::{Command, Query};
+pub use grammar::{Command, Effect, Query};
 pub use parse::{ParsedCommand, parse};
 pub use response::{Milestone, ProgressFn, Response};
 

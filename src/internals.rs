@@ -38,7 +38,7 @@ pub mod cluster {
 #[cfg(feature = "cli")]
 pub mod command {
     pub use crate::command::capacity_flags::CapacityFlags;
-    pub use crate::command::grammar::{ArgKind, HelpGroup, HelpSubject, SPECS, find as find_spec};
+    pub use crate::command::grammar::{ArgKind, BulkCommand, HelpGroup, HelpSubject, SPECS, find as find_spec};
     pub use crate::command::help::text as help_text;
     pub use crate::command::latency::read as parse_latency;
     pub use crate::command::numbers::{counted, grouped, timespan};

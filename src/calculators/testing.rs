@@ -6,6 +6,7 @@ use super::{QueryContext, answer};
 use crate::api::RequestOptions;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::{FigureTable, Findings};
+use crate::command::grammar::SessionCommand;
 use crate::command::{Command, CommandError, Query, parse, split};
 
 /// Returns four nodes of 8 tokens and `big` with 16, which hold two copies of 200 keys.
@@ -64,6 +65,8 @@ pub fn with_context<T>(line: &str, act: impl FnOnce(&QueryContext<'_>) -> T) -> 
 
 pub fn parsed(line: &str) -> Result<Query, CommandError> {
     let statement = split::statements(line.as_bytes())?.next().unwrap()?;
-    let Command::Query(query) = parse(statement)?.command else { panic!("{line} is no query") };
+    let Command::Session(SessionCommand::Query(query)) = parse(statement)?.command else {
+        panic!("{line} is no query")
+    };
     Ok(query)
 }

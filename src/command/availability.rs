@@ -1,28 +1,54 @@
-//! Hints for the commands that live nodes do not offer. The backend refuses them; this only says what to do instead.
+//! The refusal of a command whose backend lacks what it needs.
+//!
+//! A backend only says that it lacks something. The words for the user come from the command's row of the table.
 
-/// Returns what to do instead of `command` on live nodes, or `None` if it works there too.
-pub fn alternative(command: &str) -> Option<&'static str> {
-    Some(match command {
-        "addnode" => "start one: kvsim node PORT --join HOST:PORT",
-        "plan" => "run kvsim in your shell to plan on a simulated cluster",
-        "explain" => "use where KEY to list the replicas, or run kvsim to see simulated messages",
-        "events" => "use metrics for counters, or run kvsim to see simulated events",
-        "check" => "use repair to compare the replicas, or run kvsim to check a simulated cluster",
-        "kill" => "kill the node's process: kill -9 PID",
-        "restart" => "start its process again: kvsim node PORT",
-        "pause" => "stop the node's process: kill -STOP PID",
-        "resume" => "continue the node's process: kill -CONT PID",
-        "partition" | "heal" | "drop" | "duplicate" | "latency" => {
-            "run kvsim in your shell to inject faults into a simulated network"
-        }
-        "slow" | "skew" | "disk" => "run kvsim in your shell to inject faults into simulated clocks and disks",
-        "advance" | "wait" | "step" | "clock" | "goto" => "these nodes run in real time: just wait",
-        "back" => "run kvsim in your shell for a simulated cluster, which can undo",
-        "save" => "open the address of a node in a browser to see the cluster",
-        "clients" => "run kvsim --engine kvsim, which starts its own nodes",
-        "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
-        "benchmark" => "run kvsim benchmark in your shell",
-        "compare" | "balance" => "run it in your shell, with kvsim in front",
-        _ => return None,
-    })
+use super::CommandError;
+use super::grammar::{Need, Spec, USE_SIMULATOR};
+use crate::api::Error;
+
+/// A kind of real cluster. The simulated one offers every command.
+#[derive(Clone, Copy, Debug)]
+pub enum RealCluster {
+    /// kvsim's nodes, which the user has started.
+    Nodes,
+    /// The engine of this name.
+    Engine(&'static str),
 }
+
+impl RealCluster {
+    /// Rewords [`Error::Unsupported`] of the command `spec`, so that it names the command and what to do instead.
+    ///
+    /// Other errors stay. So does the refusal of a command that this kind of cluster has as a rule, since only the
+    /// backend knows the reason.
+    pub fn refusal(self, spec: &Spec, error: CommandError) -> CommandError {
+        let on = match self {
+            RealCluster::Nodes => "live nodes",
+            RealCluster::Engine(name) => name,
+        };
+        match (error, self.alternative(spec)) {
+            (CommandError::Cluster(Error::Unsupported { .. }), Some(instead)) => {
+                Error::Unsupported { what: spec.name, on, instead }.into()
+            }
+            (error, _) => error,
+        }
+    }
+
+    /// Returns what to do instead of a command. Live nodes have an alternative only to the commands that they lack.
+    pub fn alternative(self, spec: &Spec) -> Option<&'static str> {
+        match self {
+            RealCluster::Nodes => spec.on_nodes.or(match spec.need {
+                Need::Faults => Some("run kvsim in your shell to inject faults into a simulated network"),
+                Need::Time => Some("these nodes run in real time: just wait"),
+                Need::Data | Need::Transactions | Need::Inspection | Need::Administration | Need::Session => None,
+            }),
+            RealCluster::Engine(_) => Some(spec.on_engines.unwrap_or(match spec.need {
+                Need::Transactions => WITHOUT_TRANSACTIONS,
+                Need::Inspection => "use nodes, stats or where KEY",
+                Need::Data | Need::Administration | Need::Faults | Need::Time | Need::Session => USE_SIMULATOR,
+            })),
+        }
+    }
+}
+
+/// The hint for a transaction on an engine that has none.
+pub const WITHOUT_TRANSACTIONS: &str = "use put --if for one key, or run kvsim for a simulated cluster";

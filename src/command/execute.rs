@@ -1,26 +1,29 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
 use super::bulk::{get, put};
-use super::grammar::FaultCommand;
+use super::grammar::{BulkCommand, DataCommand, FaultCommand, InspectCommand, OperatorCommand, TimeCommand};
 use super::numbers::{clock, counted};
 use super::response::{KeyResult, Milestone, ProgressFn, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk, latency, transaction};
+use crate::api::backend::unsupported;
 use crate::api::{
-    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Fault, Inspection, KeyAction, KeyRequest, MetricsView,
-    RequestOptions, Scanned, WriteReport,
+    AdminCommand, AdminResult, Backend, ChangeUnderWay, Error, Explanation, Fault, Inspection, KeyAction, KeyRequest,
+    MetricsView, RequestOptions, Scanned, WriteReport,
 };
 use crate::types::{Key, KeyChange, Level, Levels, LimitError, Time};
 
 /// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
+/// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
+const SIMULATED_FAILOVER: Time = Time(10_000_000);
 
 /// Executes `command`, and waits for its response.
 ///
 /// # Errors
 /// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` or `fill` that
-/// stopped in the middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an
+/// stopped in the middle. An unconfirmed [`OperatorCommand::ClearData`] is refused: the terminal has to ask first. After an
 /// interrupt, a long command ends with [`CommandError::Stopped`]. A command that needs what the backend does not offer
-/// ends with [`Error::Unsupported`].
+/// ends with [`Error::Unsupported`], and so does one that needs a session.
 pub fn execute(
     backend: &mut impl Backend,
     command: Command,
@@ -33,44 +36,99 @@ pub fn execute(
 }
 
 fn dispatch(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
-    if let Some(step) = transaction::step_of(backend, &command) {
-        return transaction::take_step(backend, step, command);
+    let current = transaction::current(backend);
+    if current.is_some()
+        && let Some(name) = transaction::refused_name(&command)
+    {
+        return transaction::refuse_step(backend, name);
     }
     match command {
+        Command::Data(command) => match current {
+            Some(name) => transaction::take_step(backend, name, command),
+            None => Ok(access_keys(backend, command)?),
+        },
+        Command::Bulk(command) => access_in_bulk(backend, command, progress),
         Command::Transaction(command) => transaction::control(backend, command),
-        Command::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
-        Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
-        Command::Dump { path, options } => bulk::dump(backend, &path, &options, progress),
-        Command::Check { lists, judges_history: false } => check_invariants(backend, lists, progress),
-        Command::Advance { duration } => advance(backend, duration, progress),
-        Command::GoTo { time } if time >= backend.simulator()?.virtual_time() => {
-            let duration = time.since(backend.simulator()?.virtual_time());
-            advance(backend, duration, progress)
-        }
-        Command::Back { .. } | Command::GoTo { .. } => {
-            backend.simulator()?;
-            Err(CommandError::CannotUndo { why: "no commands were recorded".into(), remedy: "try it at the prompt" })
-        }
-        Command::AddNode { id, weight, via } => {
-            check_weight(backend, weight)?;
-            administer(backend, "addnode", AdminCommand::AddNode { label: id, weight, via }, progress)
-        }
-        Command::RemoveNode { ids, force } => {
-            administer(backend, "removenode", AdminCommand::RemoveNodes { labels: ids, force }, progress)
-        }
-        Command::Restart { id } => administer(backend, "restart", AdminCommand::Restart { label: id }, progress),
-        Command::Repair => administer(backend, "repair", AdminCommand::Repair, progress),
-        Command::ClearData { confirmed: true } => administer(backend, "clear", AdminCommand::ClearData, progress),
-        Command::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
-        command => respond(backend, command),
+        Command::Inspect(command) => Ok(inspect(backend, command)?),
+        Command::Operator(command) => operate(backend, command, progress),
+        Command::Fault(command) => change_fault(backend, command),
+        Command::Time(command) => simulate(backend, command, progress),
+        Command::Session(_) => Err(unsupported("a command of the session").into()),
     }
 }
 
 /// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
 pub fn repeat(backend: &mut impl Backend, command: Command, progress: ProgressFn<'_>) {
     match command {
-        Command::Dump { options, .. } => bulk::read_all(backend, &options),
+        Command::Bulk(BulkCommand::Dump { options, .. }) => bulk::read_all(backend, &options),
         command => drop(execute(backend, command, progress)),
+    }
+}
+
+fn access_keys(backend: &mut impl Backend, command: DataCommand) -> Result<Response, Error> {
+    Ok(match command {
+        DataCommand::Get { key, quiet, options } => Response::Get { read: get(backend, &key, &options)?, quiet },
+        DataCommand::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
+        DataCommand::Put { key, value, options } => {
+            let report = put(backend, &key, &value, &options)?;
+            Response::Put(put_response(backend, report, value, &options))
+        }
+        DataCommand::Delete { key, options } => {
+            Response::Deleted(backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written())
+        }
+        DataCommand::Change { key, change, options } => change_key(backend, &key, &change, &options)?,
+        DataCommand::GetMany { keys, options } => get_many(backend, keys, &options)?,
+        DataCommand::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
+    })
+}
+
+fn access_in_bulk(
+    backend: &mut impl Backend,
+    command: BulkCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    match command {
+        BulkCommand::Load { path, options, .. } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
+        BulkCommand::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
+        BulkCommand::Dump { path, options } => bulk::dump(backend, &path, &options, progress),
+        BulkCommand::Keys => {
+            let Scanned { found, skipped } = backend.scan()?;
+            Ok(Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) })
+        }
+        BulkCommand::Count => {
+            let Scanned { found, skipped } = backend.key_count()?;
+            Ok(Response::Count { keys: found, notes: bulk::skipped_note(&skipped) })
+        }
+    }
+}
+
+fn operate(
+    backend: &mut impl Backend,
+    command: OperatorCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    match command {
+        OperatorCommand::AddNode { id, weight, via } => {
+            check_weight(backend, weight)?;
+            administer(backend, "addnode", AdminCommand::AddNode { label: id, weight, via }, progress)
+        }
+        OperatorCommand::RemoveNode { ids, force } => {
+            administer(backend, "removenode", AdminCommand::RemoveNodes { labels: ids, force }, progress)
+        }
+        OperatorCommand::Restart { id } => {
+            administer(backend, "restart", AdminCommand::Restart { label: id }, progress)
+        }
+        OperatorCommand::Repair => administer(backend, "repair", AdminCommand::Repair, progress),
+        OperatorCommand::ClearData { confirmed: true } => {
+            administer(backend, "clear", AdminCommand::ClearData, progress)
+        }
+        OperatorCommand::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
+        OperatorCommand::PlanAddNode { id, weight } => {
+            check_weight(backend, weight)?;
+            Ok(Response::Planned(backend.administration()?.addition_plan(&id, weight)?))
+        }
+        OperatorCommand::PlanRemoveNode { ids } => Ok(Response::Planned(backend.administration()?.removal_plan(&ids)?)),
+        OperatorCommand::Consistency { read, write } => Ok(set_consistency(backend, read, write)?),
     }
 }
 
@@ -98,118 +156,77 @@ fn admin_response(result: AdminResult) -> Response {
     }
 }
 
-/// Executes a command that reports no progress.
-fn respond(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
+fn inspect(backend: &mut impl Backend, command: InspectCommand) -> Result<Response, Error> {
     Ok(match command {
-        Command::Get { key, quiet, options } => Response::Get { read: get(backend, &key, &options)?, quiet },
-        Command::Exists { key, options } => Response::Exists(get(backend, &key, &options)?),
-        Command::Put { key, value, options } => {
-            let report = put(backend, &key, &value, &options)?;
-            Response::Put(put_response(backend, report, value, &options))
-        }
-        Command::Delete { key, options } => {
-            Response::Deleted(backend.call(KeyRequest::new(&key, KeyAction::Delete, &options)?)?.into_written())
-        }
-        Command::Change { key, change, options } => change_key(backend, &key, &change, &options)?,
-        Command::GetMany { keys, options } => get_many(backend, keys, &options)?,
-        Command::PutMany { pairs, options } => put_many(backend, pairs, &options)?,
-        Command::ExplainGet { key, options, verbose } => explain(backend, key, KeyAction::Get, &options, verbose)?,
-        Command::ExplainPut { key, value, options, verbose } => {
-            explain(backend, key, KeyAction::Put(value.into()), &options, verbose)?
-        }
-        Command::ExplainChange { key, change, options, verbose } => {
-            explain(backend, key, KeyAction::Change(change), &options, verbose)?
-        }
-        Command::Keys { node: None } => {
-            let Scanned { found, skipped } = backend.scan()?;
-            Response::Keys { keys: found, notes: bulk::skipped_note(&skipped) }
-        }
-        Command::Count => {
-            let Scanned { found, skipped } = backend.key_count()?;
-            Response::Count { keys: found, notes: bulk::skipped_note(&skipped) }
-        }
-        Command::PlanAddNode { id, weight } => {
-            check_weight(backend, weight)?;
-            Response::Planned(backend.administration()?.addition_plan(&id, weight)?)
-        }
-        Command::PlanRemoveNode { ids } => Response::Planned(backend.administration()?.removal_plan(&ids)?),
-        Command::Consistency { read, write } => set_consistency(backend, read, write)?,
-        Command::Kill { id, power_loss: false } => {
-            backend.faults()?.kill_node(&id)?;
-            Response::Killed { node: id, now: backend.time().unwrap_or_default() }
-        }
-        Command::Kill { id, power_loss: true } => {
-            let report = backend.faults()?.cut_power(&id)?;
-            Response::PowerLost { report, now: backend.time().unwrap_or_default() }
-        }
-        Command::Fault(fault) => change_fault(backend, fault)?,
-        Command::ClearScreen => Response::ClearScreen,
-        Command::Timing { on } => Response::Timing { on },
-        // Only a terminal has a history, and there the shell answers first.
-        Command::History { .. } => Response::History(Vec::new()),
-        Command::Help { about } => Response::Help(about),
-        Command::Exit => Response::Exit,
-        command => report(backend, command)?,
-    })
-}
-
-/// Executes a command that only looks at the cluster.
-fn report(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
-    Ok(match command {
-        Command::Where { key, verbose } => {
+        InspectCommand::Where { key, verbose } => {
             Response::Where { placement: backend.inspection()?.placement(&key)?, key, verbose }
         }
-        Command::Keys { node: Some(node) } => {
+        InspectCommand::KeysOn { node } => {
             Response::Keys { keys: backend.inspection()?.keys_on(&node)?, notes: Vec::new() }
         }
-        Command::Nodes => {
+        InspectCommand::Nodes => {
             Response::Nodes { nodes: backend.inspection()?.status_reports()?, change: running_change(backend) }
         }
-        Command::Show => Response::Show(backend.inspection()?.stats_report()?),
-        Command::ShowNamed { name, is_key, verbose } => show_named(backend.inspection()?, name, is_key, verbose)?,
-        Command::Stats => Response::Stats(backend.inspection()?.stats_report()?),
-        Command::Ring { key, tokens, verbose } => {
-            let key = key.map(Key::new).transpose().map_err(Error::from)?;
+        InspectCommand::Show => Response::Show(backend.inspection()?.stats_report()?),
+        InspectCommand::ShowNamed { name, is_key, verbose } => {
+            show_named(backend.inspection()?, name, is_key, verbose)?
+        }
+        InspectCommand::Stats => Response::Stats(backend.inspection()?.stats_report()?),
+        InspectCommand::Ring { key, tokens, verbose } => {
+            let key = key.map(Key::new).transpose()?;
             Response::Ring { ring: backend.inspection()?.ring_report(), key, tokens, verbose }
         }
-        Command::Members { seen_by } => Response::Members(backend.node_views()?.members_report(seen_by.as_deref())?),
-        Command::Leader => Response::Leader(backend.node_views()?.leader_report()?),
-        Command::Metrics => match backend.node_views()?.metrics_report()? {
+        InspectCommand::Members { seen_by } => {
+            Response::Members(backend.node_views()?.members_report(seen_by.as_deref())?)
+        }
+        InspectCommand::Leader => Response::Leader(backend.node_views()?.leader_report()?),
+        InspectCommand::Metrics => match backend.node_views()?.metrics_report()? {
             MetricsView::Cluster(report) => Response::Metrics(*report),
             MetricsView::Nodes(counters) => Response::NodeCounters(counters),
         },
-        command => simulate(backend, command)?,
     })
 }
 
-/// Executes a command that needs a simulator.
-fn simulate(backend: &mut impl Backend, command: Command) -> Result<Response, CommandError> {
+fn simulate(
+    backend: &mut impl Backend,
+    command: TimeCommand,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    // This comes first. Otherwise the put of an `explain` would take effect, and only its explanation would be refused.
     let simulator = backend.simulator()?;
+    let now = simulator.virtual_time();
     Ok(match command {
-        Command::Step { count } => {
+        TimeCommand::Advance { duration } => advance(backend, duration, progress)?,
+        TimeCommand::WaitFailover => advance(backend, SIMULATED_FAILOVER, progress)?,
+        TimeCommand::GoTo { time } if time >= now => advance(backend, time.since(now), progress)?,
+        // A session goes back by a replay, and sends no such command here.
+        TimeCommand::GoTo { .. } => {
+            let why = "no commands were recorded".into();
+            return Err(CommandError::CannotUndo { why, remedy: "try it at the prompt" });
+        }
+        TimeCommand::Step { count } => {
             Response::Stepped { events: simulator.step_events(count), now: simulator.virtual_time() }
         }
-        Command::Clients(options) => {
+        TimeCommand::Clients(options) => {
             simulator.start_workload(options)?;
             Response::ClientsStarted { options, until: simulator.virtual_time().plus(options.duration) }
         }
-        Command::Clock => Response::Clock { now: simulator.virtual_time(), event_hash: simulator.trace_hash() },
-        Command::Events { limit, node, kind } => {
+        TimeCommand::Clock => Response::Clock { now, event_hash: simulator.trace_hash() },
+        TimeCommand::Events { limit, node, kind } => {
             Response::Events(simulator.last_events(limit, node.as_deref(), kind.as_deref())?)
         }
-        // The shell runs the following commands, which need a session or clusters of their own.
-        Command::Demo { .. } => Response::Demonstrated(Vec::new()),
-        Command::Benchmark { ops } => Response::Benchmarked { ops },
-        Command::Save { .. } => return Err(needs_session("save")),
-        Command::Query(query) => return Err(needs_session(query.spec.name)),
-        Command::Source { .. } => return Err(needs_session("source")),
-        Command::Lesson { .. } => return Err(needs_session("lesson")),
-        _ => return Err(needs_session("this command")),
+        TimeCommand::Check { lists } => check_invariants(backend, lists, progress)?,
+        TimeCommand::Explain { operation, key, action, options, verbose } => {
+            let explanation = Box::new(explain(backend, &key, &action, &options)?);
+            Response::Explained {
+                operation,
+                key,
+                put: action.value().map(|value| value.to_vec()),
+                explanation,
+                verbose,
+            }
+        }
     })
-}
-
-fn needs_session(command: &'static str) -> CommandError {
-    UsageError::NotHere { command, place: "a chapter", instead: "type it at the prompt".to_owned() }.into()
 }
 
 /// Turns a fault on or off.
@@ -219,7 +236,8 @@ fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Res
     let fault = match command {
         FaultCommand::Heal { scope } => return Ok(Response::Healed(backend.faults()?.heal_faults(scope))),
         FaultCommand::Resume { id } => return Ok(Response::Faulted(backend.faults()?.resume_node(&id)?)),
-        FaultCommand::KillAt { id, at, power_loss } => Fault::ScheduledKill { node: id, at, power_loss },
+        FaultCommand::Kill { id, at: None, power_loss } => return Ok(kill(backend, id, power_loss)?),
+        FaultCommand::Kill { id, at: Some(at), power_loss } => Fault::ScheduledKill { node: id, at, power_loss },
         FaultCommand::Pause { id } => Fault::Pause { node: id },
         FaultCommand::Partition { mut sides, is_one_way } => {
             if let [side] = &sides[..] {
@@ -235,6 +253,15 @@ fn change_fault(backend: &mut impl Backend, command: FaultCommand) -> Result<Res
         FaultCommand::Disk { id, fault } => Fault::Disk { node: id, fault },
     };
     Ok(Response::Faulted(backend.faults()?.inject(fault)?))
+}
+
+fn kill(backend: &mut impl Backend, node: String, power_loss: bool) -> Result<Response, Error> {
+    if power_loss {
+        let report = backend.faults()?.cut_power(&node)?;
+        return Ok(Response::PowerLost { report, now: backend.time().unwrap_or_default() });
+    }
+    backend.faults()?.kill_node(&node)?;
+    Ok(Response::Killed { node, now: backend.time().unwrap_or_default() })
 }
 
 /// Returns the nodes that are not on `side` of a partition, or E401 if there are none.
@@ -330,25 +357,15 @@ fn put_many(
 /// Executes a request, and returns its course. One that is refused at once has none, and gives only its error.
 fn explain(
     backend: &mut impl Backend,
-    key: Vec<u8>,
-    action: KeyAction,
+    key: &[u8],
+    action: &KeyAction,
     options: &RequestOptions,
-    verbose: bool,
-) -> Result<Response, Error> {
-    // This comes first. Otherwise a put would take effect, and only its explanation would be refused.
+) -> Result<Explanation, Error> {
     let started = backend.simulator()?.virtual_time();
-    let (operation, put) = match &action {
-        KeyAction::Put(value) => ("put", Some(value.to_vec())),
-        KeyAction::Change(KeyChange::Write { value, .. }) => ("put", value.as_deref().map(<[u8]>::to_vec)),
-        KeyAction::Change(KeyChange::Increment(_)) => ("incr", None),
-        _ => ("get", None),
-    };
-
     let with_hint = |error: Error| action.with_own_hint(error);
-    let mut pending = backend.start(KeyRequest::new(&key, action.clone(), options)?).map_err(with_hint)?;
+    let mut pending = backend.start(KeyRequest::new(key, action.clone(), options)?).map_err(with_hint)?;
     let reply = backend.wait_for(&mut pending).map_err(with_hint);
-    let explanation = backend.simulator()?.explain_request(&pending, &key, started, reply)?;
-    Ok(Response::Explained { operation, key, put, explanation: Box::new(explanation), verbose })
+    backend.simulator()?.explain_request(&pending, key, started, reply)
 }
 
 fn advance(backend: &mut impl Backend, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {

@@ -1,6 +1,7 @@
 //! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all read.
 //!
-//! To add a command, add a [`Spec`] to the table and a variant to [`Command`].
+//! To add a command, add a [`Spec`] to the table and a variant to its group of [`Command`]. The compiler then asks
+//! for the rest.
 
 mod args;
 mod command;
@@ -10,7 +11,10 @@ mod table;
 use std::path::PathBuf;
 
 pub(super) use args::Args;
-pub use command::{Command, FaultCommand, TransactionCommand};
+pub use command::{
+    BulkCommand, Command, DataCommand, FaultCommand, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
+    TransactionCommand,
+};
 pub use query::Query;
 pub use table::SPECS;
 
@@ -29,6 +33,14 @@ pub struct Spec {
     pub aliases: &'static [&'static str],
     /// The group in which `help` lists the command.
     pub group: HelpGroup,
+    /// What the command needs. One form of it may need something else: `keys NODE` looks into a node.
+    pub need: Need,
+    /// The most that the command does. One form of it may do less: see [`ParsedCommand`](super::ParsedCommand).
+    pub effect: Effect,
+    /// The hint if live nodes refuse the command, where the one for its `need` does not fit.
+    pub on_nodes: Option<&'static str>,
+    /// The same for a real engine.
+    pub on_engines: Option<&'static str>,
     /// The arguments in order, with the optional ones last.
     pub arguments: &'static [Argument],
     /// The number of trailing arguments that may be repeated together: 2 for `mput K V K V`.
@@ -43,6 +55,34 @@ pub struct Spec {
     pub example: &'static str,
     /// Builds the command from arguments that have been checked against this specification.
     pub(super) build: fn(&mut Args) -> Result<Command, UsageError>,
+}
+
+/// What a command needs of a backend.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Need {
+    /// Only keys, which every backend has.
+    Data,
+    Transactions,
+    Inspection,
+    Administration,
+    Faults,
+    /// Virtual time, with its events.
+    Time,
+    /// The session answers the command itself.
+    Session,
+}
+
+/// What a command does to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Nothing. `source` has the effects of its lines, but none of its own.
+    Looks,
+    /// It reads keys as a client. That takes time, and changes caches.
+    Reads,
+    /// It only moves time, forward or back.
+    Waits,
+    /// It changes keys, a transaction, nodes, faults or settings.
+    Writes,
 }
 
 /// A positional argument, or the value of a flag.
@@ -366,6 +406,9 @@ pub fn level_aliases(level: Level) -> Vec<&'static str> {
         Level::All => vec![],
     }
 }
+
+/// The hint for a refused command that has no better one.
+pub(super) const USE_SIMULATOR: &str = "run kvsim in your shell to use it on a simulated cluster";
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! The text of `help`, built from the grammar and the topics.
 
-use super::alternative;
+use super::RealCluster;
 use super::grammar::{self, HelpGroup, HelpSubject, SPECS, Spec};
 use super::topics::{self, TOPICS};
 use super::wrap::{flow, fold};
@@ -79,11 +79,14 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let prefix = "Simulated only: ";
     let width = width.min(WIDTH);
-    let among = |names: Vec<&str>| flow(prefix, names.iter().filter(|name| alternative(name).is_some()), ", ", width);
+    let among = |specs: Vec<&Spec>| {
+        let lacking = specs.into_iter().filter(|spec| RealCluster::Nodes.alternative(spec).is_some());
+        flow(prefix, lacking.map(|spec| spec.name), ", ", width)
+    };
     match subject {
-        HelpSubject::Basics => among(BASICS.into()),
-        HelpSubject::Everything => among(SPECS.iter().map(|spec| spec.name).collect()),
-        HelpSubject::Command(spec) => match alternative(spec.name) {
+        HelpSubject::Basics => among(BASICS.into_iter().filter_map(grammar::find).collect()),
+        HelpSubject::Everything => among(SPECS.iter().collect()),
+        HelpSubject::Command(spec) => match RealCluster::Nodes.alternative(spec) {
             Some(instead) => fold(&format!("{prefix}{instead}"), width, 0),
             None => Vec::new(),
         },

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::grammar::{self, Args, Command, Spec};
+use super::grammar::{self, ArgKind, Args, Command, Effect, Spec};
 use super::split::{Statement, Word};
 use super::{UsageError, escape, suggest, topics};
 
@@ -12,6 +12,8 @@ pub struct ParsedCommand {
     /// The specification. JSON shows its name.
     pub spec: &'static Spec,
     pub command: Command,
+    /// What this form of the command does to the cluster: `consistency` without a level only looks.
+    pub effect: Effect,
     /// The files that the command names.
     pub files: Vec<PathBuf>,
 }
@@ -32,7 +34,7 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
     let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
     let spec = spec.ok_or_else(|| unknown_command(&name, &words))?;
 
-    if spec.name == "help" && words.len() > 1 {
+    if spec.arguments.iter().any(|argument| argument.kind == ArgKind::Command) && words.len() > 1 {
         // A topic may have several words: help stale read.
         let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
         words = vec![Word { bytes: topic, quoted: true }];
@@ -40,7 +42,7 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
 
     let mut args = Args::read(spec, words, commented)?;
     let command = (spec.build)(&mut args)?;
-    Ok(ParsedCommand { spec, command, files: args.files })
+    Ok(ParsedCommand { spec, command, effect: args.effect, files: args.files })
 }
 
 /// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.

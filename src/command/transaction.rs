@@ -9,7 +9,7 @@
 //! After an indeterminate commit, `commit NAME` sends the same conditions and writes again. A new transaction would not be
 //! safe: it may read the writes of the first, and with other clients about no read can show whether that has committed.
 
-use super::grammar::TransactionCommand;
+use super::grammar::{BulkCommand, DataCommand, OperatorCommand, TimeCommand, TransactionCommand};
 use super::response::{KeyAccess, TransactionResponse};
 use super::{Command, CommandError, Response, UsageError, escape};
 use crate::api::{
@@ -198,79 +198,95 @@ fn of_commit(name: &str, error: &Error) -> Error {
     Error::Relayed(diagnostic.hint(hint))
 }
 
-/// Returns the current transaction's name, and `command` as a person would type it, if that is one of its steps.
-pub(super) fn step_of(backend: &mut impl Backend, command: &Command) -> Option<(String, String)> {
-    let name = backend.open_transactions().ok()?.current()?.to_owned();
-    Some((name, step_text(command)?))
+/// Returns the name of the current transaction.
+pub(super) fn current(backend: &mut impl Backend) -> Option<String> {
+    Some(backend.open_transactions().ok()?.current()?.to_owned())
 }
 
 /// Returns a command without its flags, if it reads or writes keys as a client. In a transaction, that makes it a step.
-///
-/// The match has no wildcard, so that a new command cannot run outside the current transaction unnoticed.
-#[rustfmt::skip]
 pub fn step_text(command: &Command) -> Option<String> {
-    use Command as C;
+    match command {
+        Command::Data(command) => Some(without_flags(command)),
+        command => refused_name(command).map(str::to_owned),
+    }
+}
+
+fn without_flags(command: &DataCommand) -> String {
     let typed = |name: &str, words: &mut dyn Iterator<Item = &[u8]>| {
         let shown: String = words.take(MAX_STEP_WORDS).map(|word| format!(" {}", escape::abbreviated(word))).collect();
-        Some(format!("{name}{shown}{}", if words.next().is_some() { " .." } else { "" }))
+        format!("{name}{shown}{}", if words.next().is_some() { " .." } else { "" })
     };
     let on_key = |name: &str, key: &[u8], value: Option<&[u8]>| typed(name, &mut [key].into_iter().chain(value));
     match command {
-        C::Get { key, .. } => on_key("get", key, None),
-        C::Exists { key, .. } => on_key("exists", key, None),
-        C::Put { key, value, .. } => on_key("put", key, Some(value)),
-        C::Delete { key, .. } => on_key("del", key, None),
-        C::Change { key, change: KeyChange::Increment(by), .. } => on_key("incr", key, Some(by.to_string().as_bytes())),
-        C::Change { key, change: KeyChange::Write { value, .. }, .. } => {
+        DataCommand::Get { key, .. } => on_key("get", key, None),
+        DataCommand::Exists { key, .. } => on_key("exists", key, None),
+        DataCommand::Put { key, value, .. } => on_key("put", key, Some(value)),
+        DataCommand::Delete { key, .. } => on_key("del", key, None),
+        DataCommand::Change { key, change: KeyChange::Increment(by), .. } => {
+            on_key("incr", key, Some(by.to_string().as_bytes()))
+        }
+        DataCommand::Change { key, change: KeyChange::Write { value, .. }, .. } => {
             on_key(if value.is_some() { "put" } else { "del" }, key, value.as_deref())
         }
-        C::GetMany { keys, .. } => typed("mget", &mut keys.iter().map(Vec::as_slice)),
-        C::PutMany { pairs, .. } => typed("mput", &mut pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]])),
-
-        C::Fill { .. } | C::Load { .. } | C::Dump { .. } | C::Count | C::Keys { node: None } | C::ClearData { .. }
-        | C::ExplainGet { .. } | C::ExplainPut { .. } | C::ExplainChange { .. } => {
-            Some(refused_name(command).to_owned())
+        DataCommand::GetMany { keys, .. } => typed("mget", &mut keys.iter().map(Vec::as_slice)),
+        DataCommand::PutMany { pairs, .. } => {
+            typed("mput", &mut pairs.iter().flat_map(|(key, value)| [&key[..], &value[..]]))
         }
+    }
+}
 
+/// Returns the name of a step that no transaction takes. A commit can check single keys, but not that a listing is
+/// unchanged.
+pub(super) fn refused_name(command: &Command) -> Option<&'static str> {
+    Some(match command {
+        Command::Bulk(BulkCommand::Fill { .. }) => "fill",
+        Command::Bulk(BulkCommand::Load { .. }) => "load",
+        Command::Bulk(BulkCommand::Dump { .. }) => "dump",
+        Command::Bulk(BulkCommand::Count) => "count",
+        Command::Bulk(BulkCommand::Keys) => "keys",
+        Command::Operator(OperatorCommand::ClearData { .. }) => "clear --data",
+        Command::Time(TimeCommand::Explain { .. }) => "explain of a single key",
+        Command::Data(_) | Command::Transaction(_) => return None,
         // `clients` starts other clients. `keys NODE` and `show` look into nodes, which no client can do.
-        C::Clients(_) | C::Keys { node: Some(_) } | C::Show | C::ShowNamed { .. } | C::Transaction(_)
-        | C::AddNode { .. } | C::RemoveNode { .. } | C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Repair
-        | C::Query(_) | C::Where { .. } | C::Nodes | C::Stats | C::Members { .. } | C::Leader | C::Ring { .. }
-        | C::Metrics | C::Events { .. } | C::Check { .. } | C::Kill { .. } | C::Restart { .. } | C::Fault(_)
-        | C::Advance { .. } | C::Step { .. } | C::Back { .. } | C::GoTo { .. } | C::Clock | C::Consistency { .. }
-        | C::Timing { .. } | C::History { .. } | C::Demo { .. } | C::Benchmark { .. } | C::Save { .. }
-        | C::Source { .. } | C::Lesson { .. } | C::Help { .. } | C::ClearScreen | C::Exit => None,
-    }
+        Command::Inspect(_) | Command::Operator(_) | Command::Fault(_) | Command::Time(_) | Command::Session(_) => {
+            return None;
+        }
+    })
 }
 
-/// Returns the name of a step that is refused. A commit can check single keys, but not that a listing is unchanged.
-fn refused_name(command: &Command) -> &'static str {
-    match command {
-        Command::Fill { .. } => "fill",
-        Command::Load { .. } => "load",
-        Command::Dump { .. } => "dump",
-        Command::Count => "count",
-        Command::Keys { .. } => "keys",
-        Command::ClearData { .. } => "clear --data",
-        _ => "explain of a single key",
-    }
+/// Refuses the step `command` of the current transaction, which is spoiled by that.
+pub(super) fn refuse_step(backend: &mut impl Backend, command: &'static str) -> Result<Response, CommandError> {
+    let instead = "abort, and run it outside a transaction".to_owned();
+    run_step(backend, command.to_owned(), |_| {
+        Err(UsageError::NotHere { command, place: "a transaction", instead }.into())
+    })
 }
 
-/// Executes a step of the current transaction `name`. If it fails, the transaction is spoiled.
+/// Executes a step of the current transaction `name`.
 pub(super) fn take_step(
     backend: &mut impl Backend,
-    (name, text): (String, String),
-    command: Command,
+    name: String,
+    command: DataCommand,
+) -> Result<Response, CommandError> {
+    let is_quiet = matches!(command, DataCommand::Get { quiet: true, .. });
+    run_step(backend, without_flags(&command), |backend| {
+        let accesses = InTransaction { backend }.access(command)?;
+        Ok(Response::Transaction(TransactionResponse::Accessed { name, accesses, is_quiet }))
+    })
+}
+
+/// Runs the step that `text` describes, unless the current transaction is spoiled. If the step fails, it spoils it.
+fn run_step<B: Backend>(
+    backend: &mut B,
+    text: String,
+    step: impl FnOnce(&mut B) -> Result<Response, CommandError>,
 ) -> Result<Response, CommandError> {
     check_not_spoiled(backend.open_transactions()?)?;
-    let is_quiet = matches!(command, Command::Get { quiet: true, .. });
-    match (InTransaction { backend }).access(command) {
-        Ok(accesses) => Ok(Response::Transaction(TransactionResponse::Accessed { name, accesses, is_quiet })),
-        Err(error) => {
-            backend.open_transactions()?.spoil(Spoils::Current, &FailedStep { text, code: error.code() });
-            Err(error)
-        }
+    let answer = step(backend);
+    if let Err(error) = &answer {
+        backend.open_transactions()?.spoil(Spoils::Current, &FailedStep { text, code: error.code() });
     }
+    answer
 }
 
 /// A backend that has a current transaction.
@@ -279,23 +295,20 @@ struct InTransaction<'a, B> {
 }
 
 impl<B: Backend> InTransaction<'_, B> {
-    fn access(&mut self, command: Command) -> Result<Vec<KeyAccess>, CommandError> {
+    fn access(&mut self, command: DataCommand) -> Result<Vec<KeyAccess>, CommandError> {
         Ok(match command {
-            Command::Get { key, options, .. } | Command::Exists { key, options } => vec![self.get(key, &options)?],
-            Command::GetMany { keys, options } => {
+            DataCommand::Get { key, options, .. } | DataCommand::Exists { key, options } => {
+                vec![self.get(key, &options)?]
+            }
+            DataCommand::GetMany { keys, options } => {
                 keys.into_iter().map(|key| self.get(key, &options)).collect::<Result<_, _>>()?
             }
-            Command::Put { key, value, options } => self.write(vec![(key, Some(value))], &options)?,
-            Command::PutMany { pairs, options } => {
+            DataCommand::Put { key, value, options } => self.write(vec![(key, Some(value))], &options)?,
+            DataCommand::PutMany { pairs, options } => {
                 self.write(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect(), &options)?
             }
-            Command::Delete { key, options } => self.write(vec![(key, None)], &options)?,
-            Command::Change { key, change, options } => vec![self.change(key, &change, &options)?],
-            other => {
-                let instead = "abort, and run it outside a transaction".to_owned();
-                let command = refused_name(&other);
-                return Err(UsageError::NotHere { command, place: "a transaction", instead }.into());
-            }
+            DataCommand::Delete { key, options } => self.write(vec![(key, None)], &options)?,
+            DataCommand::Change { key, change, options } => vec![self.change(key, &change, &options)?],
         })
     }
 

@@ -9,18 +9,23 @@ pub(super) use self::reports::{comparison, opening, removed_keys};
 use super::{Printer, check_range, verdict};
 use crate::api::backend::unsupported;
 use crate::api::{Backend, ClientsOptions, ClientsReport, Error, ErrorCode, Load};
-use crate::command::grammar::{FaultCommand, HelpSubject, TransactionCommand};
-use crate::command::{self, Command, CommandError, Milestone, Response, UsageError};
+use crate::command::availability::WITHOUT_TRANSACTIONS;
+use crate::command::grammar::{
+    BulkCommand, FaultCommand, InspectCommand, Need, OperatorCommand, SessionCommand, Spec, TimeCommand,
+    TransactionCommand,
+};
+use crate::command::{self, Command, CommandError, Effect, Milestone, Response, UsageError};
 use crate::engine::{EngineCluster, EngineKind, PutMode};
 use crate::types::Time;
 
-/// Executes the command called `name`.
+/// Executes a command.
 pub(super) fn execute(
     cluster: &mut EngineCluster,
-    name: &'static str,
+    spec: &Spec,
     command: Command,
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
+    let name = spec.name;
     // A node may have ended by itself since the last command.
     cluster.note_faults(false);
     let answer = answer(cluster, name, command, output);
@@ -29,22 +34,20 @@ pub(super) fn execute(
         output.note(&detour);
     }
     match answer {
-        // These are not about the cluster, or the session acts on them.
-        Ok(response @ (Response::Exit | Response::Timing { .. } | Response::Help(_) | Response::Judged { .. })) => {
-            Ok(response)
-        }
+        // The session acts on a verdict.
+        Ok(response @ Response::Judged { .. }) => Ok(response),
         Ok(response) => Ok(Response::Live(Box::new(response))),
-        Err(CommandError::Cluster(Error::Unsupported { .. })) => {
+        Err(error @ CommandError::Cluster(Error::Unsupported { .. })) => {
             // The alternatives to these would be refused on a cluster that somebody else runs.
-            if ["addnode", "removenode", "repair"].contains(&name) {
+            if spec.need == Need::Administration && spec.effect == Effect::Writes {
                 cluster.check_local()?;
             }
-            Err(Error::Unsupported { what: name, on: cluster.kind.name(), instead: alternative(name) }.into())
+            Err(error)
         }
         // The usual advice is to begin again, but `begin` is the step that has failed.
         Err(CommandError::Cluster(error)) if error.code() == ErrorCode::StepFailed => {
             let first = if name == "commit" { "" } else { "abort, then " };
-            Err(Error::Relayed(error.diagnostic().hint(format!("{first}{}", alternative("begin")))).into())
+            Err(Error::Relayed(error.diagnostic().hint(format!("{first}{WITHOUT_TRANSACTIONS}"))).into())
         }
         // Ctrl-C does not stop a single request, so its error stays as it is.
         Err(CommandError::Cluster(error)) if cluster.must_stop() && error.code() != ErrorCode::Timeout => {
@@ -61,7 +64,6 @@ fn answer(
     output: &mut Printer,
 ) -> Result<Response, CommandError> {
     Ok(match command {
-        Command::Help { about: HelpSubject::Basics } => Response::Help(HelpSubject::Engine),
         // Only the spoiled transaction that a refused `begin` has left can be ended.
         Command::Transaction(command)
             if matches!(command, TransactionCommand::Begin { .. })
@@ -69,43 +71,45 @@ fn answer(
         {
             return Err(unsupported(name).into());
         }
-        Command::Nodes => reports::nodes(cluster),
-        Command::Show | Command::Stats => reports::load(cluster),
-        Command::Where { key, .. } => reports::placement(&key, &cluster.replicas(&key)?),
-        Command::Leader => reports::leader(&cluster.leader()?),
-        Command::Restart { id } => reports::running(&id, cluster.restart(&id)?),
+        Command::Inspect(InspectCommand::Nodes) => reports::nodes(cluster),
+        Command::Inspect(InspectCommand::Show) | Command::Inspect(InspectCommand::Stats) => reports::load(cluster),
+        Command::Inspect(InspectCommand::Where { key, .. }) => reports::placement(&key, &cluster.replicas(&key)?),
+        Command::Inspect(InspectCommand::Leader) => reports::leader(&cluster.leader()?),
+        Command::Operator(OperatorCommand::Restart { id }) => reports::running(&id, cluster.restart(&id)?),
         Command::Fault(FaultCommand::Resume { id }) => {
             cluster.faults()?.resume_node(&id)?;
             reports::running(&id, true)
         }
-        Command::AddNode { id, weight: 1.0, via: None } => {
+        Command::Operator(OperatorCommand::AddNode { id, weight: 1.0, via: None }) => {
             let movement = cluster.add_node(&id)?;
             reports::moved(cluster, "added", &id, movement)
         }
-        Command::RemoveNode { ids, force } if ids.len() == 1 => {
+        Command::Operator(OperatorCommand::RemoveNode { ids, force }) if ids.len() == 1 => {
             let movement = cluster.remove_node(&ids[0], force)?;
             reports::moved(cluster, "removed", &ids[0], movement)
         }
-        Command::Advance { .. } if name == "wait" => {
+        Command::Time(TimeCommand::WaitFailover) => {
             let (heads, took) = wait_for_failover(cluster, output)?;
             reports::settled(cluster.kind, &heads, took)
         }
-        Command::Advance { duration } => {
+        Command::Time(TimeCommand::Advance { duration }) => {
             // Drawing a bar never fails.
             if !cluster.wait(duration, &mut |waited| _ = output.bar(Milestone::Advanced(waited, duration))) {
                 return Err(CommandError::Stopped { command: name, holds: String::new() });
             }
             reports::waited(duration)
         }
-        Command::Clients(mut options) => {
+        Command::Time(TimeCommand::Clients(mut options)) => {
             // A guest adds no keys unasked, and a workload of YCSB must stay as it is defined.
             options.has_probes = cluster.directory().is_some() && options.ycsb.is_none() && options.reads < 1.0;
             report_clients(cluster.take_clients(), output)?;
             cluster.start_clients(options)?;
             Response::ClientsStarted { options, until: options.duration }
         }
-        Command::Check { .. } => check(cluster, output)?,
-        Command::Benchmark { ops } => benchmark(cluster, ops)?,
+        Command::Time(TimeCommand::Check { .. }) | Command::Session(SessionCommand::CheckHistory) => {
+            check(cluster, output)?
+        }
+        Command::Session(SessionCommand::Benchmark { ops }) => benchmark(cluster, ops)?,
         command => shared(cluster, command, output)?,
     })
 }
@@ -117,7 +121,7 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
         cluster.permit = demand::of(&command).map_or(Ok(None), |demand| cluster.admit(demand))?;
     }
     match &mut command {
-        Command::Consistency { read, write } => cluster.check_levels(*read, *write)?,
+        Command::Operator(OperatorCommand::Consistency { read, write }) => cluster.check_levels(*read, *write)?,
         Command::Fault(FaultCommand::Partition { sides, .. }) if sides.len() == 1 => {
             cluster.check_local()?;
             let names = cluster.addresses().into_iter().map(|(name, _)| name);
@@ -127,11 +131,11 @@ fn shared(cluster: &mut EngineCluster, mut command: Command, output: &mut Printe
             }
             sides.push(others);
         }
-        Command::Dump { .. } if cluster.directory().is_none() => {
+        Command::Bulk(BulkCommand::Dump { .. }) if cluster.directory().is_none() => {
             output.note("dump is no backup: it writes only plain values with keys of 1 to 1,024 bytes");
         }
-        Command::Fill { .. } => cluster.put_mode = PutMode::Scratch,
-        Command::Load { overwrites: false, .. } => {
+        Command::Bulk(BulkCommand::Fill { .. }) => cluster.put_mode = PutMode::Scratch,
+        Command::Bulk(BulkCommand::Load { overwrites: false, .. }) => {
             cluster.put_mode = PutMode::KeepExisting { created: BTreeSet::new() }
         }
         _ => {}
@@ -200,20 +204,6 @@ fn benchmark(cluster: &mut EngineCluster, ops: Option<u64>) -> Result<Response, 
         return Err(Error::Relayed(frequent.error.clone().context("no request succeeded")).into());
     }
     Ok(reports::benchmark(cluster, BENCHMARK_CLIENTS, &WORKLOADS.map(|(name, _)| name), &reports))
-}
-
-/// Returns what to do instead of a command that no engine has.
-fn alternative(command: &str) -> &'static str {
-    match command {
-        "addnode" => "omit --weight and --via: only kvsim's ring has them",
-        "removenode" => "remove one node at a time",
-        "show" | "keys" => "omit the argument, or use where KEY and get KEY --via NODE",
-        "members" | "metrics" | "ring" => "use nodes, stats or where KEY",
-        "back" | "goto" | "step" | "clock" => "real nodes run in real time: advance D waits",
-        "begin" | "switch" | "commit" | "abort" => "use put --if for one key, or run kvsim for a simulated cluster",
-        "repair" => "use heal or restart, then wait failover",
-        _ => "run kvsim in your shell to use it on a simulated cluster",
-    }
 }
 
 /// The workloads of a benchmark, each with its share of reads. The writes come first, so that the reads find values.

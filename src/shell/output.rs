@@ -12,7 +12,7 @@ use super::spinner::Spinner;
 use crate::command::numbers::{bytes, clock, grouped};
 use crate::command::render::{TextStyle, TextWriter, json, text, tip, with_prefix};
 use crate::command::response::LoadProgress;
-use crate::command::{CommandError, Milestone, ParsedCommand, Response, escape};
+use crate::command::{CommandError, Milestone, Response, escape};
 
 /// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -187,15 +187,10 @@ impl Printer {
         Ok(())
     }
 
-    /// Runs a command. If it takes long and draws no bar, a spinner shows its name. One on keys ends at its timeout, and is
-    /// spared the thread.
-    pub(super) fn with_spinner<T>(
-        &mut self,
-        parsed: ParsedCommand,
-        run: impl FnOnce(ParsedCommand, &mut Printer) -> T,
-    ) -> T {
-        self.spinner = parsed.command.keys().is_empty().then(|| Spinner::start(parsed.spec.name));
-        let result = run(parsed, self);
+    /// Runs a command. If it takes long and draws no bar, a spinner shows its `name`. Without one, no thread is started.
+    pub(super) fn with_spinner<T>(&mut self, name: Option<&'static str>, run: impl FnOnce(&mut Printer) -> T) -> T {
+        self.spinner = name.map(Spinner::start);
+        let result = run(self);
         self.end_progress();
         result
     }

@@ -15,13 +15,18 @@ use super::editor::LineEditor;
 use super::save::{self, SaveTarget};
 use super::simulated::SimSession;
 use super::spinner::ReleaseNote;
-use super::undo::is_inspection;
 use super::{CtrlC, OutputFormat, Printer, SessionStatus, ShellError, benchmark, demo, engine, live};
+use crate::api::backend::unsupported;
 use crate::api::{Backend, Error, OpenTransactions};
 use crate::calculators;
+use crate::command::grammar::{
+    BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, Spec,
+};
 use crate::command::numbers::{plural, timespan};
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse, paths};
+use crate::command::{
+    Command, CommandError, Effect, FileAccess, ParsedCommand, RealCluster, Response, UsageError, escape, parse, paths,
+};
 use crate::engine::EngineCluster;
 use crate::history::Verdict;
 use crate::remote::LiveClient;
@@ -76,6 +81,39 @@ pub enum Subject {
 impl Subject {
     pub fn simulated(&mut self) -> Option<&mut SimSession> {
         if let Subject::Simulated(simulated) = self { Some(simulated) } else { None }
+    }
+
+    /// Returns the simulated cluster for a command that needs one, or E147.
+    fn require_simulated(&mut self) -> Result<&mut SimSession, Error> {
+        self.simulated().ok_or_else(|| unsupported("virtual time"))
+    }
+
+    /// Returns the kind of the cluster, if it is a real one.
+    fn real(&self) -> Option<RealCluster> {
+        match self {
+            Subject::Simulated(_) => None,
+            Subject::Live(_) => Some(RealCluster::Nodes),
+            Subject::Engine(cluster) => Some(RealCluster::Engine(cluster.kind.name())),
+        }
+    }
+
+    /// Executes a command that was typed as `text`, and needs nothing of the session.
+    fn execute(&mut self, parsed: ParsedCommand, text: &str, output: &mut Printer) -> Result<Response, CommandError> {
+        // A command on keys ends at its timeout, and is spared the threads of a spinner and a note.
+        let slow_name = parsed.command.keys().is_empty().then_some(parsed.spec.name);
+        match self {
+            Subject::Simulated(simulated) => {
+                let _note = slow_name.map(|_| ReleaseNote::start());
+                output.with_spinner(slow_name, |output| simulated.execute(parsed, text, output))
+            }
+            Subject::Live(client) => {
+                let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
+                output.with_spinner(slow_name, |output| {
+                    live::execute(client, parsed.spec, parsed.command, &mut |at| output.progress(at, answer))
+                })
+            }
+            Subject::Engine(cluster) => engine::execute(cluster, parsed.spec, parsed.command, output),
+        }
     }
 
     /// Returns true for a real store that somebody else runs.
@@ -328,10 +366,10 @@ impl Session {
                     if self.step_of(&parsed.command, &text).is_some() { Session::refuse_step } else { Session::refuse };
                 refuse(self, &text, Some(parsed.spec.name), error, context)
             }
-            Ok(ParsedCommand { command: Command::Source { path }, .. }) => {
+            Ok(ParsedCommand { command: Command::Session(SessionCommand::Source { path }), .. }) => {
                 self.source(&path, context).or_else(|error| self.refuse_step(&text, Some("source"), error, context))
             }
-            Ok(ParsedCommand { command: Command::Lesson { name: Some(name) }, .. })
+            Ok(ParsedCommand { command: Command::Session(SessionCommand::Lesson { name: Some(name) }), .. })
                 if self.subject.simulated().is_some() =>
             {
                 let opened = self.start_lesson(&name).map(|()| Flow::Continue);
@@ -352,13 +390,17 @@ impl Session {
     fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {
         let origin = context.origin;
         // `remove node2` would delete the key of that name, although the user may mean the node.
-        if let Command::Delete { key, .. } | Command::Change { key, .. } = &parsed.command
+        if let Command::Data(DataCommand::Delete { key, .. }) | Command::Data(DataCommand::Change { key, .. }) =
+            &parsed.command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
         {
             return Err(UsageError::NodeOrKey { name, is_guest: self.subject.is_guest() }.into());
         }
-        if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command)
+        if let (
+            LineOrigin::User,
+            Command::Session(SessionCommand::Save { path, .. }) | Command::Bulk(BulkCommand::Dump { path, .. }),
+        ) = (origin, &parsed.command)
             && !paths::is_stream(path)
         {
             save::check_outside(path, self.data_dir.as_deref())?;
@@ -366,20 +408,22 @@ impl Session {
 
         let name = parsed.spec.name;
         let instead = "type it at the prompt in a terminal: kvsim";
-        let needs_terminal = needs_terminal(parsed);
+        let needs_terminal = parsed.command.needs_terminal();
+        let is_save = matches!(parsed.command, Command::Session(SessionCommand::Save { .. }));
+        let runs_lines =
+            matches!(parsed.command, Command::Session(SessionCommand::Source { .. } | SessionCommand::Lesson { .. }));
         let (command, place) = match origin {
             LineOrigin::Page if parsed.opens_file() => {
-                let instead =
-                    if name == "save" { "kvsim ui --save FILE saves the session at its end" } else { instead };
+                let instead = if is_save { "kvsim ui --save FILE saves the session at its end" } else { instead };
                 return Err(CommandError::OpensFile { command: name, instead });
             }
             LineOrigin::Page if needs_terminal => (name, "the browser"),
-            LineOrigin::Answer if needs_terminal || parsed.opens_file() || name == "lesson" => (name, "a solution"),
-            LineOrigin::Lesson if needs_terminal || ["save", "dump", "source", "lesson"].contains(&name) => {
-                (name, "a chapter")
-            }
-            LineOrigin::Lesson if matches!(&parsed.command, Command::Query(query) if query.has("--save")) => {
+            LineOrigin::Answer if needs_terminal || parsed.opens_file() || runs_lines => (name, "a solution"),
+            LineOrigin::Lesson if matches!(&parsed.command, Command::Session(SessionCommand::Query(query)) if query.has("--save")) => {
                 ("--save", "a chapter")
+            }
+            LineOrigin::Lesson if needs_terminal || runs_lines || parsed.command.written_file().is_some() => {
+                (name, "a chapter")
             }
             _ => {
                 self.check_exercise_allows(parsed)?;
@@ -393,10 +437,12 @@ impl Session {
     /// Refuses `load -` and `dump -` where their stream is in use.
     fn check_streams(&self, command: &Command) -> Result<(), UsageError> {
         let (command, place, instead) = match command {
-            Command::Load { path, .. } if paths::is_stream(path) && !self.has_data_input => {
+            Command::Bulk(BulkCommand::Load { path, .. }) if paths::is_stream(path) && !self.has_data_input => {
                 ("load -", "this session", "name a file, or pipe the data into: kvsim -c 'load -'")
             }
-            Command::Dump { path, .. } if paths::is_stream(path) && self.output.format == OutputFormat::Json => {
+            Command::Bulk(BulkCommand::Dump { path, .. })
+                if paths::is_stream(path) && self.output.format == OutputFormat::Json =>
+            {
                 ("dump -", "the JSON format", "name a file, or omit --format json")
             }
             _ => return Ok(()),
@@ -407,16 +453,18 @@ impl Session {
     /// Executes a command that is allowed, records it and prints its answer.
     fn run_command(&mut self, mut parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
         let name = parsed.spec.name;
-        self.track_keys(&mut parsed.command);
+        self.track_keys(&mut parsed);
         match &mut parsed.command {
-            Command::Save { path, .. } => save::add_prefix(path, &self.save_prefix),
+            Command::Session(SessionCommand::Save { path, .. }) => save::add_prefix(path, &self.save_prefix),
             _ => self.last_verdict = None,
         }
 
         // The `--save` of a query is checked before its long work.
         let confirm = |question: &str| self.editor.as_mut().is_some_and(|editor| editor.confirm(question));
         let target = match &parsed.command {
-            Command::Query(query) => SaveTarget::of_query(query, "kvsim>", self.data_dir.as_deref(), confirm),
+            Command::Session(SessionCommand::Query(query)) => {
+                SaveTarget::of_query(query, "kvsim>", self.data_dir.as_deref(), confirm)
+            }
             _ => Ok(None),
         };
         let target = match target {
@@ -425,7 +473,8 @@ impl Session {
         };
 
         // The commands that are not recorded say nothing about the cluster, or differ from run to run.
-        let is_recorded = name != "save" && !needs_terminal(&parsed);
+        let is_save = matches!(parsed.command, Command::Session(SessionCommand::Save { .. }));
+        let is_recorded = !is_save && !parsed.command.needs_terminal();
         if is_recorded && let Some(simulated) = self.subject.simulated() {
             simulated.record_command(&text);
         }
@@ -506,10 +555,10 @@ impl Session {
 
     /// Remembers the keys of a command for `ring` and for completion. A `ring` without a key gets the last one that was
     /// read or written.
-    fn track_keys(&mut self, command: &mut Command) {
-        if let Command::Ring { key: key @ None, .. } = command {
+    fn track_keys(&mut self, ParsedCommand { command, effect, .. }: &mut ParsedCommand) {
+        if let Command::Inspect(InspectCommand::Ring { key: key @ None, .. }) = command {
             key.clone_from(&self.last_key);
-        } else if !is_inspection(command)
+        } else if *effect != Effect::Looks
             && let Some(key) = command.keys().pop()
             && Key::new(key).is_ok()
         {
@@ -527,68 +576,102 @@ impl Session {
         mut text: String,
         origin: LineOrigin,
     ) -> Result<Option<Response>, CommandError> {
-        let is_in_transaction = self.is_in_transaction();
-        let Session { subject, output, interrupt, roles, .. } = self;
-        roles.resolve(&mut parsed.command, subject)?;
-        // Before the user is asked to confirm it.
-        if let (Command::ClearData { .. }, Subject::Engine(cluster)) = (&parsed.command, &mut *subject) {
-            cluster.check_local()?;
-        }
+        self.roles.resolve(&mut parsed.command, &mut self.subject)?;
         // Only the user's own lines may ask a question or read the history.
-        let mut editor = if origin == LineOrigin::User { self.editor.as_mut() } else { None };
-        match (&mut parsed.command, &mut editor) {
-            (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
+        let is_prompt = origin == LineOrigin::User && self.editor.is_some();
+        if let Command::Operator(OperatorCommand::ClearData { confirmed }) = &mut parsed.command {
+            // Before the user is asked to confirm it.
+            if let Subject::Engine(cluster) = &mut self.subject {
+                cluster.check_local()?;
+            }
             // Without a terminal to ask on, and in a transaction, the command refuses itself.
-            (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) if !is_in_transaction => {
-                let count = subject.keys_to_clear()?;
-                if !editor.confirm(&format!("Delete every key ({count}) on every node? [y/N] ")) {
-                    output.notice("nothing was changed");
+            if !*confirmed && is_prompt && !self.is_in_transaction() {
+                let question = format!("Delete every key ({}) on every node? [y/N] ", self.subject.keys_to_clear()?);
+                *confirmed = self.editor.as_mut().is_some_and(|editor| editor.confirm(&question));
+                if !*confirmed {
+                    self.output.notice("nothing was changed");
                     return Ok(None);
                 }
-                *confirmed = true;
                 // A saved script has nobody to ask, so it gets the confirmed form.
                 text = "clear --data --yes".to_owned();
             }
-            (Command::Save { path, confirmed }, _) if !matches!(subject, Subject::Live(_)) => {
-                let confirm = |question: &str| *confirmed || editor.is_some_and(|editor| editor.confirm(question));
-                let target = SaveTarget::new(path, "choose another name, or add --yes to overwrite it", confirm)?;
-                return subject.save(&target).transpose();
-            }
-            _ => {}
         }
 
-        let simulated = match subject {
-            Subject::Engine(cluster) => {
-                return engine::execute(cluster, parsed.spec.name, parsed.command, output).map(Some);
-            }
-            Subject::Simulated(simulated) => simulated,
-            Subject::Live(client) => {
-                let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
-                let execute = |parsed: ParsedCommand, output: &mut Printer| {
-                    live::execute(client, parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
-                };
-                return output.with_spinner(parsed, execute).map(Some);
-            }
+        let spec = parsed.spec;
+        let answer = match parsed.command {
+            Command::Session(command) => self.answer(spec, command, &text, is_prompt),
+            _ => self.subject.execute(parsed, &text, &mut self.output),
         };
+        match self.subject.real() {
+            Some(real) => answer.map(Some).map_err(|error| real.refusal(spec, error)),
+            None => answer.map(Some),
+        }
+    }
 
-        let cluster = &simulated.cluster;
-        let is_prompt = editor.is_some();
-        Ok(Some(match parsed.command {
-            Command::Lesson { .. } => demo::list_lessons(),
-            Command::Demo { chapter } => lesson::demo_command(chapter, cluster, output, interrupt, editor)?,
-            Command::Benchmark { ops } => benchmark::run(ops, cluster, output, interrupt, is_prompt)?,
-            Command::Query(query) => {
+    /// Executes a command of the session, which was typed as `text`.
+    fn answer(
+        &mut self,
+        spec: &'static Spec,
+        command: SessionCommand,
+        text: &str,
+        is_prompt: bool,
+    ) -> Result<Response, CommandError> {
+        let Session { subject, output, interrupt, .. } = self;
+        let editor = self.editor.as_mut().filter(|_| is_prompt);
+        Ok(match command {
+            SessionCommand::Help { about } => match (subject.real(), about) {
+                (Some(RealCluster::Engine(_)), HelpSubject::Basics) => Response::Help(HelpSubject::Engine),
+                (Some(RealCluster::Nodes), _) => Response::Live(Box::new(Response::Help(about))),
+                _ => Response::Help(about),
+            },
+            SessionCommand::ClearScreen => Response::ClearScreen,
+            SessionCommand::Timing { on } => Response::Timing { on },
+            SessionCommand::History { limit } => {
+                Response::History(editor.map_or(Vec::new(), |editor| editor.history(limit)))
+            }
+            SessionCommand::Exit => Response::Exit,
+            SessionCommand::Save { path, confirmed } => {
+                // Before the user is asked to overwrite a file.
+                if let Subject::Live(_) = subject {
+                    return Err(unsupported("a recording").into());
+                }
+                let confirm = |question: &str| confirmed || editor.is_some_and(|editor| editor.confirm(question));
+                let target = SaveTarget::new(&path, "choose another name, or add --yes to overwrite it", confirm)?;
+                subject.save(&target).ok_or_else(|| unsupported("a recording"))??
+            }
+            SessionCommand::CheckHistory | SessionCommand::Benchmark { .. }
+                if let Subject::Engine(cluster) = subject =>
+            {
+                engine::execute(cluster, spec, Command::Session(command), output)?
+            }
+            SessionCommand::CheckHistory => {
+                let simulated = subject.require_simulated()?;
+                simulated.script.push(text);
                 let _note = ReleaseNote::start();
-                let findings = calculators::answer(&query, Some(cluster), interrupt.flag())?;
+                output.with_spinner(Some(spec.name), |output| simulated.check_history(output))?
+            }
+            SessionCommand::Back { count } => {
+                let simulated = subject.require_simulated()?;
+                let _note = ReleaseNote::start();
+                output.with_spinner(Some(spec.name), |output| simulated.back(count, text, output))?
+            }
+            SessionCommand::Benchmark { ops } => {
+                benchmark::run(ops, &subject.require_simulated()?.cluster, output, interrupt, is_prompt)?
+            }
+            SessionCommand::Demo { chapter } => {
+                lesson::demo_command(chapter, &subject.require_simulated()?.cluster, output, interrupt, editor)?
+            }
+            SessionCommand::Query(query) => {
+                let simulated = subject.require_simulated()?;
+                let _note = ReleaseNote::start();
+                let findings = calculators::answer(&query, Some(&simulated.cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }
-            _ => {
-                // A command on keys ends at its timeout, and is spared the thread.
-                let _note = parsed.command.keys().is_empty().then(ReleaseNote::start);
-                output.with_spinner(parsed, |parsed, output| simulated.execute(parsed, text, output))?
-            }
-        }))
+            // `run_statement` has started a lesson that is named, if the cluster is simulated.
+            SessionCommand::Lesson { .. } => subject.require_simulated().map(|_| demo::list_lessons())?,
+            SessionCommand::Source { .. } => unreachable!("run_statement runs the lines of a script"),
+        })
     }
 
     /// Records and prints the error of a command that is not executed.
@@ -624,9 +707,4 @@ impl Session {
         }
         Ok(if matches!(error, CommandError::Stopped { .. }) { Flow::Interrupted } else { Flow::Continue })
     }
-}
-
-/// Returns true for a command that makes sense only for a person at a terminal.
-fn needs_terminal(ParsedCommand { spec, command, .. }: &ParsedCommand) -> bool {
-    ["demo", "benchmark", "history", "timing", "exit"].contains(&spec.name) || matches!(command, Command::ClearScreen)
 }

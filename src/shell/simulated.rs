@@ -15,10 +15,10 @@ use crate::api::{Backend, Error, FailedStep, OpenReport, RequestOptions, Spoils}
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::capacity_flags::CapacityFlags;
 use crate::command::findings::Findings;
-use crate::command::grammar::TransactionCommand;
+use crate::command::grammar::{DataCommand, TimeCommand, TransactionCommand};
 use crate::command::numbers::duration_literal;
 use crate::command::render::{TextStyle, clients_with_plots, text};
-use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, paths};
+use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError, escape, paths};
 use crate::page::{self, svg};
 use crate::types::{Key, Level, Levels, Time};
 
@@ -74,41 +74,42 @@ impl SimSession {
     }
 
     /// Executes a command that was typed as `text`, and adds it to the undo log and to the script.
-    pub fn execute(
-        &mut self,
-        parsed: ParsedCommand,
-        text: String,
-        out: &mut Printer,
-    ) -> Result<Response, CommandError> {
-        let unlogged = self.undo.unlogged();
-        let cluster = &mut self.cluster;
-        let bar = &mut |milestone| out.bar(milestone);
-        let undone = match parsed.command {
-            Command::Back { count } => self.undo.back(cluster, count, bar)?,
-            Command::GoTo { time } if time < cluster.now() => self.undo.go_to(cluster, time, bar)?,
-            Command::Check { judges_history: true, .. } => {
-                self.script.push(&text);
-                return self.check_history(out);
+    pub fn execute(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
+        match parsed.command {
+            Command::Time(TimeCommand::GoTo { time }) if time < self.cluster.now() => {
+                let unlogged = self.undo.unlogged();
+                let undone = self.undo.go_to(&mut self.cluster, time, &mut |milestone| out.bar(milestone))?;
+                Ok(self.went_back(text, undone, unlogged))
             }
-            _ => return self.go_forward(parsed, &text, out),
-        };
+            _ => self.go_forward(parsed, text, out),
+        }
+    }
 
+    /// Executes a `back` that was typed as `text`.
+    pub fn back(&mut self, count: usize, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
+        let undone = self.undo.back(&mut self.cluster, count, &mut |milestone| out.bar(milestone))?;
+        // `back` is refused once a command has found no room in the log.
+        Ok(self.went_back(text, undone, 0))
+    }
+
+    fn went_back(&mut self, text: &str, undone: Vec<String>, unlogged: usize) -> Response {
         self.picture = Picture::Ring(None);
-        self.script.push(&text);
+        self.script.push(text);
         // The rewind has cut the transcript, and with it the record of this command.
-        self.record_command(&text);
-        Ok(Response::WentBack { undone, unlogged, now: self.cluster.now() })
+        self.record_command(text);
+        Response::WentBack { undone, unlogged, now: self.cluster.now() }
     }
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
         // `dump -` can be repeated as it is.
-        let opens_file = parsed.opens_file() && !parsed.command.written_file().is_some_and(paths::is_stream);
-        let ParsedCommand { spec, command, .. } = parsed;
-        let is_for_script =
-            !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
+        let written_file = parsed.command.written_file();
+        let opens_file = parsed.opens_file() && !written_file.is_some_and(paths::is_stream);
+        let need = if written_file.is_some() { "fails while its file exists" } else { "needs its file, as it was" };
+        let ParsedCommand { command, effect, .. } = parsed;
         let before = self.undo.logged();
         let was_complete = self.undo.unlogged() == 0;
-        let answer = self.undo.execute(&mut self.cluster, text, command, &mut |at| out.progress(at, Response::Loaded));
+        let answer =
+            self.undo.execute(&mut self.cluster, text, command, effect, &mut |at| out.progress(at, Response::Loaded));
         if was_complete && let Some(reach) = self.undo.reach() {
             out.note(&format!(
                 "note: {reach}. From now on back is refused, and goto reaches only that time or earlier."
@@ -117,13 +118,11 @@ impl SimSession {
 
         // A command that failed stays in the script, unless it was refused without any effect.
         let was_refused = answer.as_ref().is_err_and(|error| is_refusal(error, &self.cluster));
-        if is_for_script && !(was_refused && self.undo.logged() == before) {
+        if !(was_refused && self.undo.logged() == before) {
             self.script.push(text);
             if self.cluster.stopped().0.is_some() {
                 self.script.caveats.insert(format!("'{text}' was stopped, and the script runs it to its end"));
             } else if opens_file {
-                let need =
-                    if spec.name == "dump" { "fails while its file exists" } else { "needs its file, as it was" };
                 self.script.caveats.insert(format!("'{text}' {need}"));
             }
         }
@@ -151,7 +150,7 @@ impl SimSession {
         };
         self.script.push(&line);
         let command = Command::Transaction(TransactionCommand::Fail(which, step));
-        drop(self.undo.execute(&mut self.cluster, &line, command, &mut |_| Ok(())));
+        drop(self.undo.execute(&mut self.cluster, &line, command, Effect::Writes, &mut |_| Ok(())));
     }
 
     /// Reads every key of the history from all its replicas, and judges the history.
@@ -163,8 +162,10 @@ impl SimSession {
         let keys: Vec<Vec<u8>> = self.cluster.history().keys().iter().map(|key| key.to_vec()).collect();
         // A write at level one may be on a single replica.
         let options = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
-        let reads = Command::GetMany { keys, options };
-        let unread = match self.undo.execute(&mut self.cluster, "check --history", reads, &mut |at| out.bar(at))? {
+        let reads = Command::Data(DataCommand::GetMany { keys, options });
+        let answer =
+            self.undo.execute(&mut self.cluster, "check --history", reads, Effect::Reads, &mut |at| out.bar(at))?;
+        let unread = match answer {
             Response::GetMany(reads) => reads.iter().filter(|read| read.result.is_err()).count(),
             _ => 0,
         };
@@ -366,7 +367,7 @@ impl ReplayScript {
         self.lines.len() >= MAX_SCRIPT_MIB << 20
     }
 
-    fn push(&mut self, line: &str) {
+    pub fn push(&mut self, line: &str) {
         if self.is_full() {
             return;
         }

@@ -21,10 +21,10 @@ use xxhash_rust::xxh3::Xxh3;
 use super::CtrlC;
 use crate::api::{Fault, Spoils};
 use crate::cluster::{Backing, Cluster, ClusterConfig, ReplayPoint};
-use crate::command::grammar::TransactionCommand;
+use crate::command::grammar::{BulkCommand, TimeCommand, TransactionCommand};
 use crate::command::numbers::{counted, duration_literal};
 use crate::command::{
-    Command, CommandError, ProgressFn, Response, UsageError, escape, execute, paths, repeat, step_text,
+    Command, CommandError, Effect, ProgressFn, Response, UsageError, escape, execute, paths, repeat, step_text,
 };
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::Disk;
@@ -65,6 +65,7 @@ pub struct UndoEntry {
     text: String,
     command: Command,
     effect: Effect,
+    impact: Impact,
     /// The hash of the file that it loaded.
     file: Option<u64>,
     /// The point at which it was stopped.
@@ -76,9 +77,9 @@ pub struct UndoEntry {
     position: u64,
 }
 
-/// The effect of a logged command, as `back` sees it.
+/// What has come of a logged command, as `back` sees it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
+enum Impact {
     /// It has changed the cluster or a transaction, even if it failed. `back` counts these.
     Change,
     /// It has only read keys. That takes time, and changes caches.
@@ -89,13 +90,14 @@ enum Effect {
 
 impl UndoEntry {
     /// Returns the entry of a command that has just ended on `cluster`.
-    fn new(cluster: &Cluster, text: &str, command: Command, began: Time) -> UndoEntry {
+    fn new(cluster: &Cluster, text: &str, command: Command, effect: Effect, began: Time) -> UndoEntry {
         let hash = cluster.event_hash();
         let position = cluster.transcript_position();
         UndoEntry {
             text: text.to_owned(),
             command,
-            effect: Effect::Change,
+            effect,
+            impact: Impact::Change,
             file: None,
             stop: None,
             began,
@@ -111,13 +113,16 @@ impl UndoEntry {
 
     /// Returns the reason why the file that it loaded cannot be loaded again.
     fn changed_file(&self) -> Option<String> {
-        let Command::Load { path, .. } = &self.command else { return None };
+        let Command::Bulk(BulkCommand::Load { path, .. }) = &self.command else { return None };
         if self.file.is_some() && hash_of(path) == self.file {
             return None;
         }
         Some(format!("{} has changed since it was loaded, or is a pipe", escape::path(path)))
     }
 }
+
+/// A command as it was typed, as it was parsed, and with its effect.
+type LoggedCommand = (String, Command, Effect);
 
 /// The commands that were undone, as they were typed and in their order.
 type Undone = Result<Vec<String>, CommandError>;
@@ -138,29 +143,28 @@ impl UndoLog {
         cluster: &mut Cluster,
         text: &str,
         command: Command,
+        effect: Effect,
         progress: ProgressFn<'_>,
     ) -> Result<Response, CommandError> {
-        // After a failed rewrite, the next start may discard new writes. So only `exit` is executed.
-        if !matches!(command, Command::Exit) {
-            self.check_sound()?;
-        }
+        // After a failed rewrite, the next start may discard new writes.
+        self.check_sound()?;
 
         let began = cluster.now();
         let hash_before = cluster.event_hash();
         let changes_before = cluster.transactions().changes();
-        let file = if let Command::Load { path, .. } = &command { hash_of(path) } else { None };
+        let file = if let Command::Bulk(BulkCommand::Load { path, .. }) = &command { hash_of(path) } else { None };
         cluster.begin_command(None);
         let answer = execute(cluster, command.clone(), progress);
 
         // A command that failed may still have played events, or have spoiled or ended a transaction.
         let has_played = cluster.now() != began || cluster.event_hash() != hash_before;
-        let effect = match &answer {
-            _ if cluster.transactions().changes() != changes_before => Effect::Change,
-            _ if is_inspection(&command) => return answer,
+        let impact = match &answer {
+            _ if cluster.transactions().changes() != changes_before => Impact::Change,
+            _ if effect == Effect::Looks => return answer,
             Err(error) if !has_played && is_refusal(error, cluster) => return answer,
-            Err(_) if !has_played => Effect::None,
-            _ if is_read(&command) => Effect::Read,
-            _ => Effect::Change,
+            Err(_) if !has_played => Impact::None,
+            _ if effect == Effect::Reads => Impact::Read,
+            _ => Impact::Change,
         };
         let command = match (&answer, cluster.transactions().failed_step()) {
             // A refused step has only spoiled its transaction. Its replay needs no file, and must read no key.
@@ -172,9 +176,9 @@ impl UndoLog {
 
         // A dump may have ended early because of its file, which a replay does not write.
         let (stopped, polls) = cluster.stopped();
-        let last_poll = if matches!(command, Command::Dump { .. }) { Some(polls) } else { stopped };
+        let last_poll = if matches!(command, Command::Bulk(BulkCommand::Dump { .. })) { Some(polls) } else { stopped };
         let stop = last_poll.map(ReplayPoint::Poll);
-        self.log(UndoEntry { effect, file, stop, ..UndoEntry::new(cluster, text, command, began) });
+        self.log(UndoEntry { impact, file, stop, ..UndoEntry::new(cluster, text, command, effect, began) });
         answer
     }
 
@@ -183,8 +187,8 @@ impl UndoLog {
         // Only with this last step do the parts give the same event hash as the one `advance` that a replay runs.
         cluster.advance(Time(0));
         cluster.begin_command(None);
-        let command = Command::Advance { duration: cluster.now().since(began) };
-        self.log(UndoEntry::new(cluster, text, command, began));
+        let command = Command::Time(TimeCommand::Advance { duration: cluster.now().since(began) });
+        self.log(UndoEntry::new(cluster, text, command, Effect::Waits, began));
     }
 
     fn log(&mut self, entry: UndoEntry) {
@@ -223,7 +227,7 @@ impl UndoLog {
         self.check_complete()?;
         let entries = self.entries.iter().enumerate().skip(self.checkpoint);
         let changes: Vec<usize> =
-            entries.filter(|(_, entry)| entry.effect == Effect::Change).map(|(at, _)| at).collect();
+            entries.filter(|(_, entry)| entry.impact == Impact::Change).map(|(at, _)| at).collect();
         let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
         let first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
         self.rewind(cluster, *first, None, progress)
@@ -259,7 +263,7 @@ impl UndoLog {
         let lines = |entry: &UndoEntry| {
             let Some(ReplayPoint::Time(time)) = entry.stop else { return format!("{}\n", entry.text) };
             // A command may end exactly where it was stopped. The `goto` must go back all the same.
-            let goes_on = matches!(entry.command, Command::Advance { duration } if entry.began.plus(duration) > time);
+            let goes_on = matches!(entry.command, Command::Time(TimeCommand::Advance { duration }) if entry.began.plus(duration) > time);
             let beyond = if goes_on { "" } else { "advance 1us\n" };
             format!("{}\n{beyond}goto {}\n", entry.text, duration_literal(time))
         };
@@ -270,20 +274,24 @@ impl UndoLog {
     ///
     /// A stopped command would not stop at the same place there. If it wrote nothing, it becomes an `advance` of the time
     /// that it took. Otherwise the session is refused.
-    pub fn commands(&self, now: Time) -> Result<(ClusterConfig, Vec<(String, Command)>), CommandError> {
+    pub fn commands(&self, now: Time) -> Result<(ClusterConfig, Vec<LoggedCommand>), CommandError> {
         self.check_complete()?;
         if let Some(why) = self.entries.iter().find_map(UndoEntry::changed_file) {
             return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
         }
-        let only_waits = |it: &Command| is_read(it) || matches!(it, Command::Advance { .. } | Command::GoTo { .. });
-        if let Some(stopped) = self.entries.iter().find(|entry| entry.stop.is_some() && !only_waits(&entry.command)) {
+        if let Some(stopped) = self.entries.iter().find(|entry| entry.stop.is_some() && entry.effect == Effect::Writes)
+        {
             let why = format!("'{}' was stopped in the middle", escape::abbreviated(stopped.text.as_bytes()));
             return Err(cannot_undo(&why, "go back to before that command, then move the slider again"));
         }
         let ends = self.entries.iter().skip(1).map(|next| next.began).chain([now]);
         let command = |(entry, ended): (&UndoEntry, Time)| match (entry.stop, ended.since(entry.began)) {
-            (Some(_), duration) => (format!("advance {}", duration_literal(duration)), Command::Advance { duration }),
-            (None, _) => (entry.text.clone(), entry.command.clone()),
+            (Some(_), duration) => (
+                format!("advance {}", duration_literal(duration)),
+                Command::Time(TimeCommand::Advance { duration }),
+                Effect::Waits,
+            ),
+            (None, _) => (entry.text.clone(), entry.command.clone(), entry.effect),
         };
         Ok((self.config.clone(), self.entries.iter().zip(ends).map(command).collect()))
     }
@@ -314,7 +322,7 @@ impl UndoLog {
             last.stop = Some(ReplayPoint::Time(time));
             last.hash = cluster.event_hash();
         }
-        Ok(undone.filter(|entry| entry.effect != Effect::None).map(|entry| entry.text).collect())
+        Ok(undone.filter(|entry| entry.impact != Impact::None).map(|entry| entry.text).collect())
     }
 
     fn check_interrupt(&self) -> Result<(), CommandError> {
@@ -470,19 +478,6 @@ fn failed_disks(cluster: &Cluster) -> usize {
     failed.filter(|node| !node.faults.iter().any(|fault| matches!(fault, Fault::Disk { .. }))).count()
 }
 
-/// Returns true for a command that never changes the cluster.
-#[rustfmt::skip]
-pub fn is_inspection(command: &Command) -> bool {
-    use Command as C;
-    matches!(
-        command,
-        C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
-        | C::Show | C::Stats | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
-        | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
-        | C::ShowNamed { .. } | C::Check { .. } | C::History { .. } | C::Help { .. } | C::Exit
-    )
-}
-
 /// Returns true for an error that has not come from the cluster, and has not stopped a command in its middle.
 pub fn is_refusal(error: &CommandError, cluster: &Cluster) -> bool {
     match error {
@@ -490,12 +485,6 @@ pub fn is_refusal(error: &CommandError, cluster: &Cluster) -> bool {
         CommandError::Stopped { .. } => cluster.stopped().0.is_none(),
         error => error.code() == Some(ErrorCode::StepFailed),
     }
-}
-
-/// Returns true for a command that only reads keys.
-fn is_read(command: &Command) -> bool {
-    use Command as C;
-    matches!(command, C::Get { .. } | C::GetMany { .. } | C::Exists { .. } | C::ExplainGet { .. } | C::Dump { .. })
 }
 
 /// Returns the hash of a plain file. A pipe has none: it can be read only once, and that is for `load`.

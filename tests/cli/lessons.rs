@@ -156,6 +156,16 @@ fn custom_exercises_are_graded_in_order() {
 }
 
 #[test]
+fn exercise_allows_looking_and_waiting() {
+    let lesson = "# chapter: One\n# exercise: Kill a node.\n# allowed: kill\n# goal: nodes_down = 1\n";
+    let answer = "nodes; consistency; wait failover; balance --vnodes 1; explain get a; consistency one; kill node1";
+    let (code, output) = mark(lesson, answer);
+    let refused =
+        output.lines().filter_map(|line| line.strip_suffix(" is not allowed in this exercise")?.rsplit(' ').next());
+    assert_eq!((code, Vec::from_iter(refused)), (0, vec!["get", "consistency"]), "{output}");
+}
+
+#[test]
 fn goal_measures_track_cluster_state() {
     for (goal, answer) in [
         ("reads >= 1", "get a"),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvsim::api::RequestOptions;
 use kvsim::cluster::{Cluster, ClusterConfig, Limits};
-use kvsim::internals::command::{Command, CommandError, Milestone, Response, execute, parse, statements};
+use kvsim::internals::command::{BulkCommand, Command, CommandError, Milestone, Response, execute, parse, statements};
 
 use super::{cluster_of, small};
 use crate::watcher::Watch;
@@ -61,7 +61,8 @@ fn join_and_dump_report_progress() {
     assert!(result.is_ok() && reports.is_sorted() && reports.first() < reports.last(), "{reports:?}");
 
     let directory = tempfile::tempdir().unwrap();
-    let dump = Command::Dump { path: directory.path().join("all.tsv"), options: RequestOptions::default() };
+    let dump =
+        Command::Bulk(BulkCommand::Dump { path: directory.path().join("all.tsv"), options: RequestOptions::default() });
     assert_eq!(run(&mut cluster, dump, || {}).1, [80]);
 }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use kvsim::Time;
 use kvsim::api::RequestOptions;
 use kvsim::cluster::{Backing, Cluster};
-use kvsim::internals::command::{Command, CommandError, LoadProgress, Milestone, Response, execute, parse, statements};
+use kvsim::internals::command::{
+    BulkCommand, Command, CommandError, LoadProgress, Milestone, Response, execute, parse, statements,
+};
 use kvsim::internals::storage::{FaultyDisk, MemoryDisk};
 
 use super::{cluster_on, small};
@@ -24,7 +26,7 @@ fn load(rest: &str, full_at: u64) -> (Cluster, Time, Result<LoadProgress, Comman
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "first\t1\n".repeat(SEQUENTIAL as usize) + rest).unwrap();
     let mut command = parse(statements(b"load file").unwrap().next().unwrap().unwrap()).unwrap().command;
-    let Command::Load { path, .. } = &mut command else { panic!("not a load") };
+    let Command::Bulk(BulkCommand::Load { path, .. }) = &mut command else { panic!("not a load") };
     *path = file.path().into();
 
     let mut overlap_began = cluster.now();

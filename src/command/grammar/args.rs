@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::vec::IntoIter;
 
-use super::{ArgKind, Command, Flag, HelpSubject, Query, Spec, level};
+use super::{ArgKind, Command, DataCommand, Effect, Flag, HelpSubject, Need, Query, SessionCommand, Spec, level};
 use crate::api::RequestOptions;
 use crate::command::split::Word;
 use crate::command::{UsageError, escape, paths, suggest, units};
@@ -16,6 +16,8 @@ use crate::types::{Condition, KeyChange};
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
+    /// The effect of the command. `build` lowers it for a form that does less than its row says.
+    pub effect: Effect,
     /// The files that the arguments and flags name.
     pub files: Vec<PathBuf>,
     arguments: VecDeque<Vec<u8>>,
@@ -25,7 +27,8 @@ pub(in crate::command) struct Args {
 impl Args {
     /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
     pub(in crate::command) fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
-        let mut args = Args { spec, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
+        let mut args =
+            Args { spec, effect: spec.effect, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
         let mut words = words.into_iter();
         let mut flags_may_follow = true;
         while let Some(Word { bytes, quoted }) = words.next() {
@@ -98,7 +101,8 @@ impl Args {
         };
         let text = text.ok_or_else(|| self.invalid(&word, kind))?;
         let named = kind.files(&text);
-        if named.iter().any(|path| paths::is_stream(path)) && !["load", "dump"].contains(&self.spec.name) {
+        // Only keys and values can be piped.
+        if named.iter().any(|path| paths::is_stream(path)) && self.spec.need != Need::Data {
             let expected = "a file name: only load and dump take - for standard input or output";
             let (command, usage) = (self.spec.name, self.spec.usage());
             return Err(UsageError::BadArgument { command, usage, typed: "-".to_owned(), expected });
@@ -169,29 +173,38 @@ impl Args {
         }
     }
 
-    /// Returns the command that writes `value` to `key`, or deletes the key, with `--if`, `--if-absent` or `--if-version`.
-    pub(super) fn write(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Command, UsageError> {
+    /// Returns the condition of `--if`, `--if-absent` or `--if-version`.
+    pub(super) fn condition(&self) -> Result<Option<Condition>, UsageError> {
         let given = [
             ("--if", self.flag_bytes("--if").map(|old| Condition::Value(old.into()))),
             ("--if-absent", self.has("--if-absent").then_some(Condition::Absent)),
             ("--if-version", self.flag("--if-version", |text| text.parse().ok()).map(Condition::Version)),
         ];
         let mut conditions = given.into_iter().filter_map(|(flag, condition)| Some((flag, condition?)));
+        match (conditions.next(), conditions.next()) {
+            (_, Some((second, _))) => Err(self.bad_flag(second, "cannot be used with another condition")),
+            (first, None) => Ok(first.map(|(_, condition)| condition)),
+        }
+    }
+
+    /// Returns the command that writes `value` to `key`, or deletes the key, under the condition that is given.
+    pub(super) fn write(&self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Command, UsageError> {
         let options = self.request();
-        Ok(match (conditions.next(), conditions.next(), value) {
-            (_, Some((second, _)), _) => return Err(self.bad_flag(second, "cannot be used with another condition")),
-            (Some((_, condition)), None, value) => {
-                Command::Change { key, change: KeyChange::Write { value: value.map(Into::into), condition }, options }
-            }
-            (None, None, Some(value)) => Command::Put { key, value, options },
-            (None, None, None) => Command::Delete { key, options },
-        })
+        Ok(Command::Data(match (self.condition()?, value) {
+            (Some(condition), value) => DataCommand::Change {
+                key,
+                change: KeyChange::Write { value: value.map(Into::into), condition },
+                options,
+            },
+            (None, Some(value)) => DataCommand::Put { key, value, options },
+            (None, None) => DataCommand::Delete { key, options },
+        }))
     }
 
     /// Takes all arguments and flags as a [`Query`].
     pub(super) fn query(&mut self) -> Result<Command, UsageError> {
         let flags = self.flags.drain(..).map(|(name, value)| (name, into_text(value))).collect();
-        Ok(Command::Query(Query { spec: self.spec, arguments: self.texts(), flags }))
+        Ok(Command::Session(SessionCommand::Query(Query { spec: self.spec, arguments: self.texts(), flags })))
     }
 
     pub(super) fn missing(&self, name: &'static str) -> UsageError {

@@ -1,35 +1,30 @@
 //! [`Command`]: the meaning of a statement, as the table builds it from the arguments.
+//!
+//! Each variant of a group is documented by its syntax. A field `verbose` stands for `--verbose`.
 
 use std::path::{Path, PathBuf};
 
 use super::HelpSubject;
 use super::query::Query;
-use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KillStage, RequestOptions, Spoils};
+use crate::api::{ClientsOptions, DiskFault, FailedStep, HealScope, KeyAction, KillStage, RequestOptions, Spoils};
 use crate::types::{KeyChange, Level, Time};
 
-/// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
+/// A parsed command, grouped by what it needs. Each group is executed by one match that has no wildcard.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
-    AddNode { id: String, weight: f64, via: Option<String> },
-    /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from the survivors.
-    RemoveNode { ids: Vec<String>, force: bool },
-    /// `plan addnode ID [--weight W]`
-    PlanAddNode { id: String, weight: f64 },
-    /// `plan removenode ID ..`
-    PlanRemoveNode { ids: Vec<String> },
-    /// `compare`, `balance` and `plan --bandwidth`, which the calculators answer.
-    Query(Query),
-    /// `repair`
-    Repair,
-    /// `explain put KEY VALUE`
-    ExplainPut { key: Vec<u8>, value: Vec<u8>, options: RequestOptions, verbose: bool },
-    /// `explain get KEY`
-    ExplainGet { key: Vec<u8>, options: RequestOptions, verbose: bool },
-    /// `explain incr KEY [N]`, and `explain put KEY VALUE` with a condition
-    ExplainChange { key: Vec<u8>, change: KeyChange, options: RequestOptions, verbose: bool },
-    /// A command that begins or ends a transaction.
+    Data(DataCommand),
+    Bulk(BulkCommand),
     Transaction(TransactionCommand),
+    Inspect(InspectCommand),
+    Operator(OperatorCommand),
+    Fault(FaultCommand),
+    Time(TimeCommand),
+    Session(SessionCommand),
+}
+
+/// A command on the keys that it names. It runs on every backend, and can be a step of a transaction.
+#[derive(Clone, Debug)]
+pub enum DataCommand {
     /// `put KEY VALUE`
     Put { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
     /// `get KEY [-q]`. With `quiet` only the value is printed.
@@ -44,80 +39,21 @@ pub enum Command {
     PutMany { pairs: Vec<(Vec<u8>, Vec<u8>)>, options: RequestOptions },
     /// `mget KEY ..`
     GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
+}
+
+/// A command on all keys, or on those of a file. It runs on every backend, but in no transaction.
+#[derive(Clone, Debug)]
+pub enum BulkCommand {
     /// `fill N`
     Fill { keys: usize, options: RequestOptions },
     /// `load FILE [--overwrite]`. Only a cluster that kvsim has not started keeps its values unless it `overwrites`.
     Load { path: PathBuf, options: RequestOptions, overwrites: bool },
-    /// `where KEY`
-    Where { key: Vec<u8>, verbose: bool },
-    /// `keys [NODE]`
-    Keys { node: Option<String> },
-    /// `count`
-    Count,
-    /// `clear`
-    ClearScreen,
-    /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
-    ClearData { confirmed: bool },
-    /// `nodes`
-    Nodes,
-    /// `show`
-    Show,
-    /// `show NODE` or `show KEY`. Unless it `is_key`, the name of a node wins.
-    ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
-    /// `stats`
-    Stats,
-    /// `members [--as NODE]`
-    Members { seen_by: Option<String> },
-    /// `leader`
-    Leader,
-    /// `ring [KEY] [--tokens]`
-    Ring { key: Option<Vec<u8>>, tokens: bool, verbose: bool },
-    /// `metrics`
-    Metrics,
-    /// `kill ID [--power-loss]`
-    Kill { id: String, power_loss: bool },
-    /// `restart ID`
-    Restart { id: String },
-    /// A command that injects a fault, or ends one.
-    Fault(FaultCommand),
-    /// `advance D`, and `wait failover` on a simulated cluster
-    Advance { duration: Time },
-    /// `clients N [--mix R/W] [--for D] [--consistency L]`
-    Clients(ClientsOptions),
-    /// `clock`
-    Clock,
-    /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
-    Events { limit: usize, node: Option<String>, kind: Option<String> },
-    /// `consistency [L] [--read L] [--write L]`: sets the default levels.
-    Consistency { read: Option<Level>, write: Option<Level> },
-    /// `check [--all] [--history]`. With `lists` every invariant is listed.
-    Check { lists: bool, judges_history: bool },
-    /// `timing on|off`
-    Timing { on: bool },
-    /// `step [N]`
-    Step { count: u64 },
-    /// `back [N]`
-    Back { count: usize },
-    /// `goto TIME`
-    GoTo { time: Time },
-    /// `history [N]`
-    History { limit: usize },
-    /// `demo [N]`
-    Demo { chapter: Option<u64> },
-    /// `benchmark [OPS]`
-    Benchmark { ops: Option<u64> },
     /// `dump FILE`
     Dump { path: PathBuf, options: RequestOptions },
-    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.
-    Save { path: PathBuf, confirmed: bool },
-    /// `source FILE`
-    Source { path: PathBuf },
-    /// `lesson [N|FILE]`. Without a name the lessons are listed.
-    Lesson { name: Option<String> },
-    /// `help [WORD]`
-    Help { about: HelpSubject },
-    /// `exit`
-    Exit,
+    /// `keys`
+    Keys,
+    /// `count`
+    Count,
 }
 
 /// A command that begins or ends a transaction. Without a `name`, it acts on the current one.
@@ -137,11 +73,57 @@ pub enum TransactionCommand {
     Fail(Spoils, FailedStep),
 }
 
+/// A command that looks at the ring or into the nodes.
+#[derive(Clone, Debug)]
+pub enum InspectCommand {
+    /// `where KEY`
+    Where { key: Vec<u8>, verbose: bool },
+    /// `keys NODE`
+    KeysOn { node: String },
+    /// `nodes`
+    Nodes,
+    /// `show`
+    Show,
+    /// `show NODE` or `show KEY`. Unless it `is_key`, the name of a node wins.
+    ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
+    /// `stats`
+    Stats,
+    /// `ring [KEY] [--tokens]`
+    Ring { key: Option<Vec<u8>>, tokens: bool, verbose: bool },
+    /// `members [--as NODE]`
+    Members { seen_by: Option<String> },
+    /// `leader`
+    Leader,
+    /// `metrics`
+    Metrics,
+}
+
+/// A command that needs administration: it changes the ring, all the data or a setting, or plans a change.
+#[derive(Clone, Debug)]
+pub enum OperatorCommand {
+    /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
+    AddNode { id: String, weight: f64, via: Option<String> },
+    /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from the survivors.
+    RemoveNode { ids: Vec<String>, force: bool },
+    /// `plan addnode ID [--weight W]`
+    PlanAddNode { id: String, weight: f64 },
+    /// `plan removenode ID ..`
+    PlanRemoveNode { ids: Vec<String> },
+    /// `repair`
+    Repair,
+    /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
+    ClearData { confirmed: bool },
+    /// `restart ID`
+    Restart { id: String },
+    /// `consistency [L] [--read L] [--write L]`: sets the default levels.
+    Consistency { read: Option<Level>, write: Option<Level> },
+}
+
 /// A command that breaks the network, a clock, a disk or a process, or repairs it.
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
-    /// `kill ID --at STAGE [--power-loss]`
-    KillAt { id: String, at: KillStage, power_loss: bool },
+    /// `kill ID [--at STAGE] [--power-loss]`
+    Kill { id: String, at: Option<KillStage>, power_loss: bool },
     /// `pause ID`
     Pause { id: String },
     /// `resume ID`
@@ -164,65 +146,148 @@ pub enum FaultCommand {
     Disk { id: String, fault: Option<DiskFault> },
 }
 
+/// A command that moves virtual time, or looks at what happens in it.
+#[derive(Clone, Debug)]
+pub enum TimeCommand {
+    /// `advance D`
+    Advance { duration: Time },
+    /// `wait failover`
+    WaitFailover,
+    /// `step [N]`
+    Step { count: u64 },
+    /// `goto TIME`
+    GoTo { time: Time },
+    /// `clients N [--mix R/W] [--for D] [--consistency L]`
+    Clients(ClientsOptions),
+    /// `clock`
+    Clock,
+    /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
+    Events { limit: usize, node: Option<String>, kind: Option<String> },
+    /// `check [--all]`. With `lists` every invariant is listed.
+    Check { lists: bool },
+    /// `explain put KEY VALUE`, `explain get KEY` and `explain incr KEY [N]`. `operation` is the second word.
+    Explain { operation: &'static str, key: Vec<u8>, action: KeyAction, options: RequestOptions, verbose: bool },
+}
+
+/// A command that no backend can answer: it needs the terminal, the records of the session, or clusters of its own.
+#[derive(Clone, Debug)]
+pub enum SessionCommand {
+    /// `help [WORD]`
+    Help { about: HelpSubject },
+    /// `clear`
+    ClearScreen,
+    /// `timing on|off`
+    Timing { on: bool },
+    /// `history [N]`
+    History { limit: usize },
+    /// `exit`
+    Exit,
+    /// `back [N]`
+    Back { count: usize },
+    /// `check --history`
+    CheckHistory,
+    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.
+    Save { path: PathBuf, confirmed: bool },
+    /// `source FILE`
+    Source { path: PathBuf },
+    /// `lesson [N|FILE]`. Without a name the lessons are listed.
+    Lesson { name: Option<String> },
+    /// `demo [N]`
+    Demo { chapter: Option<u64> },
+    /// `benchmark [OPS]`
+    Benchmark { ops: Option<u64> },
+    /// `compare`, `balance` and `plan --bandwidth`, which the calculators answer.
+    Query(Query),
+}
+
 impl Command {
     /// Returns the keys that the command names.
     pub fn keys(&self) -> Vec<&[u8]> {
         match self {
-            Command::Put { key, .. }
-            | Command::Get { key, .. }
-            | Command::Delete { key, .. }
-            | Command::Change { key, .. }
-            | Command::Exists { key, .. }
-            | Command::ExplainPut { key, .. }
-            | Command::ExplainChange { key, .. }
-            | Command::ExplainGet { key, .. }
-            | Command::Ring { key: Some(key), .. }
-            | Command::Where { key, .. } => vec![key],
-            Command::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
-            Command::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
+            Command::Data(command) => command.keys(),
+            Command::Time(TimeCommand::Explain { key, .. })
+            | Command::Inspect(InspectCommand::Ring { key: Some(key), .. } | InspectCommand::Where { key, .. }) => {
+                vec![key]
+            }
             _ => Vec::new(),
         }
     }
 
     /// Returns the names of the existing nodes that the command acts on, or sends its requests to.
+    ///
+    /// No group that names nodes has a wildcard: a role such as `@leader` works only in the names that are listed here.
+    #[rustfmt::skip]
     pub fn nodes_mut(&mut self) -> Vec<&mut String> {
-        use FaultCommand as F;
+        use {BulkCommand as B, DataCommand as D, FaultCommand as F, InspectCommand as I, OperatorCommand as O};
+        use {TimeCommand as T, TransactionCommand as X};
         match self {
-            Command::Kill { id, .. }
-            | Command::Restart { id }
-            | Command::Fault(F::KillAt { id, .. } | F::Pause { id } | F::Resume { id })
+            Command::Data(
+                D::Put { options, .. } | D::Get { options, .. } | D::Delete { options, .. } | D::Change { options, .. }
+                | D::Exists { options, .. } | D::PutMany { options, .. } | D::GetMany { options, .. },
+            )
+            | Command::Bulk(B::Fill { options, .. } | B::Load { options, .. } | B::Dump { options, .. })
+            | Command::Transaction(X::Commit { options, .. } | X::Explain { options, .. })
+            | Command::Time(T::Explain { options, .. }) => options.via.iter_mut().collect(),
+
+            Command::Inspect(I::KeysOn { node: id })
+            | Command::Operator(O::Restart { id })
+            | Command::Fault(F::Kill { id, .. } | F::Pause { id } | F::Resume { id })
             | Command::Fault(F::Slow { id, .. } | F::Skew { id, .. } | F::Disk { id, .. }) => vec![id],
+
+            Command::Inspect(I::Members { seen_by: node })
+            | Command::Operator(O::AddNode { via: node, .. })
+            | Command::Time(T::Events { node, .. }) => node.iter_mut().collect(),
+
+            Command::Operator(O::RemoveNode { ids, .. } | O::PlanRemoveNode { ids }) => ids.iter_mut().collect(),
             Command::Fault(F::Partition { sides, .. }) => sides.iter_mut().flatten().collect(),
-            Command::RemoveNode { ids, .. } | Command::PlanRemoveNode { ids } => ids.iter_mut().collect(),
-            Command::Put { options, .. }
-            | Command::Get { options, .. }
-            | Command::Delete { options, .. }
-            | Command::Change { options, .. }
-            | Command::Exists { options, .. }
-            | Command::PutMany { options, .. }
-            | Command::GetMany { options, .. }
-            | Command::Fill { options, .. }
-            | Command::Load { options, .. }
-            | Command::Dump { options, .. }
-            | Command::Transaction(TransactionCommand::Commit { options, .. })
-            | Command::Transaction(TransactionCommand::Explain { options, .. })
-            | Command::ExplainChange { options, .. }
-            | Command::ExplainPut { options, .. }
-            | Command::ExplainGet { options, .. } => options.via.iter_mut().collect(),
-            Command::AddNode { via: node, .. }
-            | Command::Keys { node }
-            | Command::Events { node, .. }
-            | Command::Members { seen_by: node } => node.iter_mut().collect(),
-            _ => Vec::new(),
+
+            Command::Bulk(B::Keys | B::Count)
+            | Command::Transaction(X::Begin { .. } | X::Switch { .. } | X::Abort { .. } | X::Fail(..))
+            | Command::Inspect(I::Where { .. } | I::Nodes | I::Show | I::ShowNamed { .. } | I::Stats | I::Ring { .. })
+            | Command::Inspect(I::Leader | I::Metrics)
+            | Command::Operator(O::PlanAddNode { .. } | O::Repair | O::ClearData { .. } | O::Consistency { .. })
+            | Command::Fault(F::Heal { .. } | F::Drop { .. } | F::Duplicate { .. } | F::Latency { .. })
+            | Command::Time(T::Advance { .. } | T::WaitFailover | T::Step { .. } | T::GoTo { .. } | T::Clients(_))
+            | Command::Time(T::Clock | T::Check { .. })
+            | Command::Session(_) => Vec::new(),
         }
     }
 
     /// Returns the file that the command writes.
     pub fn written_file(&self) -> Option<&Path> {
         match self {
-            Command::Dump { path, .. } | Command::Save { path, .. } => Some(path),
-            Command::Query(query) => query.text("--save").map(Path::new),
+            Command::Bulk(BulkCommand::Dump { path, .. }) | Command::Session(SessionCommand::Save { path, .. }) => {
+                Some(path)
+            }
+            Command::Session(SessionCommand::Query(query)) => query.text("--save").map(Path::new),
             _ => None,
+        }
+    }
+
+    /// Returns true for a command that makes sense only for a person at a terminal.
+    pub fn needs_terminal(&self) -> bool {
+        use SessionCommand as S;
+        let Command::Session(command) = self else { return false };
+        match command {
+            S::ClearScreen | S::Timing { .. } | S::History { .. } | S::Exit | S::Demo { .. } | S::Benchmark { .. } => {
+                true
+            }
+            S::Help { .. } | S::Back { .. } | S::CheckHistory | S::Query(_) => false,
+            S::Save { .. } | S::Source { .. } | S::Lesson { .. } => false,
+        }
+    }
+}
+
+impl DataCommand {
+    fn keys(&self) -> Vec<&[u8]> {
+        match self {
+            Self::Put { key, .. }
+            | Self::Get { key, .. }
+            | Self::Delete { key, .. }
+            | Self::Change { key, .. }
+            | Self::Exists { key, .. } => vec![key],
+            Self::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
+            Self::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
         }
     }
 }

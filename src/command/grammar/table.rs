@@ -1,15 +1,21 @@
 //! The table of all commands. Within a group, `help all` lists them in this order.
+//!
+//! A row begins with the group in `help`, the name, what the command needs, and what it does to the cluster.
 
+use super::Effect::{self, Looks, Reads, Waits, Writes};
 use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
-use super::{ArgKind, Args, Argument, Command, FaultCommand, Flag, HelpSubject, Spec, TransactionCommand, level};
-use crate::api::{ClientsOptions, DiskFault, HealScope, KillStage, Load, Ycsb};
+use super::{
+    ArgKind, Args, Argument, BulkCommand, Command, DataCommand, FaultCommand, Flag, HelpSubject, InspectCommand, Need,
+    OperatorCommand, SessionCommand, Spec, TimeCommand, TransactionCommand, USE_SIMULATOR, find, level,
+};
+use crate::api::{ClientsOptions, DiskFault, HealScope, KeyAction, KillStage, Load, Ycsb};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
 use crate::types::KeyChange;
 
 /// All commands.
 pub static SPECS: &[Spec] = &[
-    command(Data, "put", "write a key", &[KEY, VALUE])
+    command(Data, "put", Need::Data, Writes, "write a key", &[KEY, VALUE])
         .aliases(&["set"])
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION])
         .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3. The output begins with the first replica that has stored it, in brackets.")
@@ -19,12 +25,12 @@ pub static SPECS: &[Spec] = &[
             let value = args.bytes()?;
             args.write(key, Some(value))
         }),
-    command(Data, "get", "read a key", &[KEY])
+    command(Data, "get", Need::Data, Reads, "read a key", &[KEY])
         .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
         .summary("Reads a key from its replicas: by default from a quorum, 2 of 3. Prints the newest value, or (nil) if there is none.")
         .example("get apple")
-        .build(|args| Ok(Command::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() })),
-    command(Data, "del", "delete a key", &[KEY])
+        .build(|args| Ok(Command::Data(DataCommand::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() }))),
+    command(Data, "del", Need::Data, Writes, "delete a key", &[KEY])
         .aliases(&["remove"])
         .flags(&[CONSISTENCY, VIA, IF, IF_VERSION])
         .summary("Deletes a key, by writing a tombstone to its replicas.")
@@ -33,93 +39,105 @@ pub static SPECS: &[Spec] = &[
             let key = args.bytes()?;
             args.write(key, None)
         }),
-    command(Data, "incr", "add to a number, and lose no other client's update", &[KEY, optional("N", ArgKind::Integer)])
+    command(Data, "incr", Need::Data, Writes, "add to a number, and lose no other client's update", &[KEY, optional("N", ArgKind::Integer)])
         .flags(&[CONSISTENCY, VIA])
         .summary("Adds N, or 1, to the number that a key holds, and prints the sum. A key without a value counts as 0. No other write comes between the read and the write: see help cas.")
         .example("incr visits")
         .build(|args| {
             let key = args.bytes()?;
             let change = KeyChange::Increment(args.optional(|text| text.parse().ok()).unwrap_or(1));
-            Ok(Command::Change { key, change, options: args.request() })
+            Ok(Command::Data(DataCommand::Change { key, change, options: args.request() }))
         }),
-    command(Data, "begin", "begin a transaction over several keys", &[TRANSACTION])
+    command(Data, "begin", Need::Transactions, Writes, "begin a transaction over several keys", &[TRANSACTION])
         .summary("Begins a transaction. The commands on keys that follow belong to it: their writes take effect together at commit, or not at all. Several transactions can be open at once: see switch.")
         .example("begin")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Begin { name: args.optional_text() }))),
-    command(Data, "commit", "make a transaction's writes, unless its reads are out of date", &[TRANSACTION])
+    command(Data, "commit", Need::Transactions, Writes, "make a transaction's writes, unless its reads are out of date", &[TRANSACTION])
         .flags(&[CONSISTENCY, VIA])
         .summary("Makes all writes of the current transaction, or of NAME, at one moment. If a key that it has read has changed since, it writes nothing. Either way the transaction ends. After KV-E202, commit NAME sends the same commit again.")
         .example("begin; mput a 1 b 2; commit")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Commit { name: args.optional_text(), options: args.request() }))),
-    command(Data, "abort", "drop a transaction's writes", &[TRANSACTION])
+    command(Data, "abort", Need::Transactions, Writes, "drop a transaction's writes", &[TRANSACTION])
         .aliases(&["rollback"])
         .summary("Ends the current transaction, or NAME, and writes nothing.")
         .example("begin; put a 1; abort")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Abort { name: args.optional_text() }))),
-    command(Data, "switch", "go on in another open transaction, or outside any", &[TRANSACTION])
+    command(Data, "switch", Need::Transactions, Writes, "go on in another open transaction, or outside any", &[TRANSACTION])
         .summary("Makes NAME the current transaction, so that you can interleave several. Without NAME, the commands that follow belong to none; the transactions stay open.")
         .example("begin t1; get a; begin t2; put a 2; commit; switch t1")
         .build(|args| Ok(Command::Transaction(TransactionCommand::Switch { name: args.optional_text() }))),
-    command(Data, "fill", "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
+    command(Data, "fill", Need::Data, Writes, "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes the keys key1 to keyN, one after the other, with the values value1 to valueN. N is at most 1,000,000.")
         .example("fill 1000")
-        .build(|args| Ok(Command::Fill { keys: args.value(count)?, options: args.request() })),
-    command(Data, "exists", "tell whether a key has a value", &[KEY])
+        .build(|args| Ok(Command::Bulk(BulkCommand::Fill { keys: args.value(count)?, options: args.request() }))),
+    command(Data, "exists", Need::Data, Reads, "tell whether a key has a value", &[KEY])
         .flags(&[CONSISTENCY, VIA])
         .summary("Prints true if a key has a value, otherwise false.")
         .example("exists apple")
-        .build(|args| Ok(Command::Exists { key: args.bytes()?, options: args.request() })),
-    command(Data, "mput", "write several keys", &[KEY, VALUE])
+        .build(|args| Ok(Command::Data(DataCommand::Exists { key: args.bytes()?, options: args.request() }))),
+    command(Data, "mput", Need::Data, Writes, "write several keys", &[KEY, VALUE])
         .repeats(2)
         .flags(&[TTL, CONSISTENCY, VIA])
         .summary("Writes several keys, one after the other. Each succeeds or fails independently.")
         .example("mput apple 1 banana 2 cherry 3")
         .build(|args| {
             let pairs = std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
-            Ok(Command::PutMany { pairs, options: args.request() })
+            Ok(Command::Data(DataCommand::PutMany { pairs, options: args.request() }))
         }),
-    command(Data, "mget", "read several keys", &[KEY])
+    command(Data, "mget", Need::Data, Reads, "read several keys", &[KEY])
         .repeats(1)
         .flags(&[CONSISTENCY, VIA])
         .summary("Reads several keys, one after the other. Each succeeds or fails independently.")
         .example("mget apple banana cherry")
         .build(|args| {
             let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
-            Ok(Command::GetMany { keys, options: args.request() })
+            Ok(Command::Data(DataCommand::GetMany { keys, options: args.request() }))
         }),
-    command(Data, "load", "write the keys in a file", &[FILE])
+    command(Data, "load", Need::Data, Writes, "write the keys in a file", &[FILE])
         .flags(&[switch("--overwrite", "with kvsim --connect: also replaces the values of keys that exist"), CONSISTENCY, VIA])
         .summary("Writes the keys in a file. Each line has a key, a tab and a value. Stops at the first line that fails.")
         .example("put apple 1; dump apples.tsv; load apples.tsv")
-        .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request(), overwrites: args.has("--overwrite") })),
-    command(Data, "dump", "save all keys in a file", &[FILE])
+        .build(|args| Ok(Command::Bulk(BulkCommand::Load { path: args.text()?.into(), options: args.request(), overwrites: args.has("--overwrite") }))),
+    command(Data, "dump", Need::Data, Reads, "save all keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes every key with its value and its TTL to a new file, in the form that load reads.")
         .example("dump fruits.tsv")
-        .build(|args| Ok(Command::Dump { path: args.text()?.into(), options: args.request() })),
-    command(Data, "keys", "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])
+        .build(|args| Ok(Command::Bulk(BulkCommand::Dump { path: args.text()?.into(), options: args.request() }))),
+    command(Data, "keys", Need::Data, Looks, "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])
+        .on_engines(OMIT_ARGUMENT)
         .summary("Lists all keys, or those that one node holds.")
         .example("keys node1")
-        .build(|args| Ok(Command::Keys { node: args.optional_text() })),
-    command(Data, "count", "count the keys", &[]).summary("Counts the keys.").build(|_| Ok(Command::Count)),
-    command(Data, "clear", "clear the screen; with --data, delete all keys", &[])
+        .build(|args| match args.optional_text() {
+            Some(node) => Ok(Command::Inspect(InspectCommand::KeysOn { node })),
+            None => Ok(Command::Bulk(BulkCommand::Keys)),
+        }),
+    command(Data, "count", Need::Data, Looks, "count the keys", &[])
+        .summary("Counts the keys.")
+        .build(|_| Ok(Command::Bulk(BulkCommand::Count))),
+    command(Data, "clear", Need::Administration, Writes, "clear the screen; with --data, delete all keys", &[])
         .flags(&[
             switch("--data", "deletes every key; asks first on a terminal"),
             switch("--yes", "does not ask; needed in scripts"),
         ])
         .summary("Clears the screen. With --data, deletes every key.")
         .build(|args| match (args.has("--data"), args.has("--yes")) {
-            (true, confirmed) => Ok(Command::ClearData { confirmed }),
-            (false, false) => Ok(Command::ClearScreen),
+            (true, confirmed) => Ok(Command::Operator(OperatorCommand::ClearData { confirmed })),
+            (false, false) => {
+                args.effect = Looks;
+                Ok(Command::Session(SessionCommand::ClearScreen))
+            }
             (false, true) => Err(args.bad_flag("--yes", "requires --data")),
         }),
-    command(Ring, "addnode", "add a node; it takes over its share of the keys", &[required("ID", ArgKind::NewNode)])
+    command(Ring, "addnode", Need::Administration, Writes, "add a node; it takes over its share of the keys", &[required("ID", ArgKind::NewNode)])
+        .on_nodes("start one: kvsim node PORT --join HOST:PORT")
+        .on_engines("omit --weight and --via: only kvsim's ring has them")
         .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
         .summary("Adds a node and copies to it the keys that it now owns. Reads and writes continue.")
         .example("addnode node4")
-        .build(|args| Ok(Command::AddNode { id: args.text()?, weight: args.weight(), via: args.flag_text("--via") })),
-    command(Ring, "removenode", "remove a node; the others take over its keys", &[NODE])
+        .build(|args| Ok(Command::Operator(OperatorCommand::AddNode { id: args.text()?, weight: args.weight(), via: args.flag_text("--via") }))),
+    command(Ring, "removenode", Need::Administration, Writes, "remove a node; the others take over its keys", &[NODE])
+        .on_engines("remove one node at a time")
         .repeats(1)
         .flags(&[switch("--force", "removes dead nodes; a key that only they hold is lost")])
         .summary("Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.")
@@ -131,9 +149,10 @@ pub static SPECS: &[Spec] = &[
                 let problem = "is required to remove several nodes at once, which must all be down";
                 return Err(args.bad_flag("--force", problem));
             }
-            Ok(Command::RemoveNode { ids, force })
+            Ok(Command::Operator(OperatorCommand::RemoveNode { ids, force }))
         }),
-    command(Ring, "plan", "show what adding or removing a node would move", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
+    command(Ring, "plan", Need::Administration, Looks, "show what adding or removing a node would move", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
+        .on_nodes("run kvsim in your shell to plan on a simulated cluster")
         .repeats(1)
         .flags(&[
             WEIGHT,
@@ -146,18 +165,21 @@ pub static SPECS: &[Spec] = &[
                   the time for several numbers of virtual nodes, and ID is optional.")
         .example("fill 100; plan addnode node4 --bandwidth 1KB/s")
         .build(build_plan),
-    command(Ring, "repair", "make all replicas equal", &[])
+    command(Ring, "repair", Need::Administration, Writes, "make all replicas equal", &[])
+        .on_engines("use heal or restart, then wait failover")
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
-        .build(|_| Ok(Command::Repair)),
-    command(Look, "explain", "run a put or a get, and show its messages", &[required("put|get|incr|commit", ArgKind::Operation), optional("KEY", ArgKind::Key), optional("VALUE", ArgKind::Value)])
+        .build(|_| Ok(Command::Operator(OperatorCommand::Repair))),
+    command(Look, "explain", Need::Time, Writes, "run a put or a get, and show its messages", &[required("put|get|incr|commit", ArgKind::Operation), optional("KEY", ArgKind::Key), optional("VALUE", ArgKind::Value)])
+        .on_nodes("use where KEY to list the replicas, or run kvsim to see simulated messages")
         .flags(&[TTL, CONSISTENCY, VIA, IF, IF_ABSENT, IF_VERSION, VERBOSE])
         .summary("Runs a put, a get or an incr, and shows every message: when it was sent, and when it arrived. For a commit it shows the phases, and with --verbose the messages.")
         .example("explain put apple 1")
         .build(build_explain),
-    command(Look, "nodes", "show which nodes are up", &[])
+    command(Look, "nodes", Need::Inspection, Looks, "show which nodes are up", &[])
         .summary("Lists the nodes: their state and faults, their virtual nodes, the share of the ring that each stores, and their host IDs.")
-        .build(|_| Ok(Command::Nodes)),
-    command(Look, "show", "show where the data is", &[optional("NODE|KEY", ArgKind::NodeOrKey)])
+        .build(|_| Ok(Command::Inspect(InspectCommand::Nodes))),
+    command(Look, "show", Need::Inspection, Looks, "show where the data is", &[optional("NODE|KEY", ArgKind::NodeOrKey)])
+        .on_engines(OMIT_ARGUMENT)
         .flags(&[switch("--key", "the argument is a key, even if a node has that name"), VERBOSE])
         .summary("Draws a bar for each node, with the copies of keys that it holds. With a node, lists its keys. With a key, shows what each replica holds; unlike get, this repairs nothing.")
         .example("put apple red; show apple")
@@ -165,41 +187,42 @@ pub static SPECS: &[Spec] = &[
             let is_key = args.has("--key");
             let verbose = args.has(VERBOSE.name);
             match args.optional_bytes() {
-                Some(name) => Ok(Command::ShowNamed { name, is_key, verbose }),
+                Some(name) => Ok(Command::Inspect(InspectCommand::ShowNamed { name, is_key, verbose })),
                 None if is_key => Err(args.missing("KEY")),
-                None => Ok(Command::Show),
+                None => Ok(Command::Inspect(InspectCommand::Show)),
             }
         }),
-    command(Look, "stats", "show what has happened", &[])
+    command(Look, "stats", Need::Inspection, Looks, "show what has happened", &[])
         .summary("Shows how many operations succeeded, and each node's cache and log.")
-        .build(|_| Ok(Command::Stats)),
-    command(Look, "where", "name the replicas of a key", &[KEY])
+        .build(|_| Ok(Command::Inspect(InspectCommand::Stats))),
+    command(Look, "where", Need::Inspection, Looks, "name the replicas of a key", &[KEY])
         .flags(&[VERBOSE])
         .summary("Names the replicas of a key, whether or not it has a value. The first is its primary.")
         .example("where apple")
-        .build(|args| Ok(Command::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) })),
-    command(Look, "ring", "draw the hash ring", &[optional("KEY", ArgKind::Key)])
+        .build(|args| Ok(Command::Inspect(InspectCommand::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) }))),
+    command(Look, "ring", Need::Inspection, Looks, "draw the hash ring", &[optional("KEY", ArgKind::Key)])
         .flags(&[switch("--tokens", "lists the position of every virtual node, with its replicas"), VERBOSE])
         .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you read or wrote last.")
         .example("ring apple")
         .build(|args| {
             let tokens = args.has("--tokens");
             let verbose = args.has(VERBOSE.name);
-            Ok(Command::Ring { key: args.optional_bytes(), tokens, verbose })
+            Ok(Command::Inspect(InspectCommand::Ring { key: args.optional_bytes(), tokens, verbose }))
         }),
-    command(Look, "members", "show what the nodes believe of each other", &[])
+    command(Look, "members", Need::Inspection, Looks, "show what the nodes believe of each other", &[])
         .flags(&[AS])
         .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")
         .example("kill node2; advance 2500ms; members; members --as node3")
-        .build(|args| Ok(Command::Members { seen_by: args.flag_text("--as") })),
-    command(Look, "leader", "show the elected leader", &[])
+        .build(|args| Ok(Command::Inspect(InspectCommand::Members { seen_by: args.flag_text("--as") }))),
+    command(Look, "leader", Need::Inspection, Looks, "show the elected leader", &[])
         .summary("Shows the leader, its term and the voters, or why there is no leader.")
         .example("advance 1s; leader")
-        .build(|_| Ok(Command::Leader)),
-    command(Look, "metrics", "show latencies, messages, hints and repairs", &[])
+        .build(|_| Ok(Command::Inspect(InspectCommand::Leader))),
+    command(Look, "metrics", Need::Inspection, Looks, "show latencies, messages, hints and repairs", &[])
         .summary("Shows how long operations took, and counts messages, hints and repairs.")
-        .build(|_| Ok(Command::Metrics)),
-    command(Look, "events", "list the latest events", &[OPTIONAL_COUNT])
+        .build(|_| Ok(Command::Inspect(InspectCommand::Metrics))),
+    command(Look, "events", Need::Time, Looks, "list the latest events", &[OPTIONAL_COUNT])
+        .on_nodes("use metrics for counters, or run kvsim to see simulated events")
         .flags(&[
             option("--node", NODE, "shows only the events of this node"),
             option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
@@ -209,9 +232,10 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let node = args.flag_text("--node");
             let kind = args.flag_text("--kind");
-            Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
+            Ok(Command::Time(TimeCommand::Events { limit: args.optional(count).unwrap_or(20), node, kind }))
         }),
-    command(Look, "check", "check that no invariant is violated", &[])
+    command(Look, "check", Need::Time, Looks, "check that no invariant is violated", &[])
+        .on_nodes("use repair to compare the replicas, or run kvsim to check a simulated cluster")
         .flags(&[
             switch("--all", "lists every invariant, with the number of checks"),
             switch("--history", "instead reads every key once more, and judges what the clients saw: lost writes, stale reads, linearizability"),
@@ -219,9 +243,11 @@ pub static SPECS: &[Spec] = &[
         .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write. On a real engine it always judges the history.")
         .build(|args| match (args.has("--all"), args.has("--history")) {
             (true, true) => Err(args.bad_flag("--all", "cannot be used with --history")),
-            (lists, judges_history) => Ok(Command::Check { lists, judges_history }),
+            (false, true) => Ok(Command::Session(SessionCommand::CheckHistory)),
+            (lists, false) => Ok(Command::Time(TimeCommand::Check { lists })),
         }),
-    command(Break, "kill", "crash a node", &[NODE])
+    command(Break, "kill", Need::Faults, Writes, "crash a node", &[NODE])
+        .on_nodes("kill the node's process: kill -9 PID")
         .flags(&[
             switch("--power-loss", "its disk also loses what was not synced"),
             option(
@@ -235,24 +261,25 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let id = args.text()?;
             let power_loss = args.has("--power-loss");
-            Ok(match args.flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name)) {
-                Some(at) => Command::Fault(FaultCommand::KillAt { id, at, power_loss }),
-                None => Command::Kill { id, power_loss },
-            })
+            let at = args.flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name));
+            Ok(Command::Fault(FaultCommand::Kill { id, at, power_loss }))
         }),
-    command(Break, "restart", "start a node again; it recovers from its log", &[NODE])
+    command(Break, "restart", Need::Administration, Writes, "start a node again; it recovers from its log", &[NODE])
+        .on_nodes("start its process again: kvsim node PORT")
         .summary("Starts a killed node again. It recovers from its log, which has a record for each write, ring change and vote.")
         .example("kill node2; restart node2")
-        .build(|args| Ok(Command::Restart { id: args.text()? })),
-    command(Break, "pause", "freeze a node", &[NODE])
+        .build(|args| Ok(Command::Operator(OperatorCommand::Restart { id: args.text()? }))),
+    command(Break, "pause", Need::Faults, Writes, "freeze a node", &[NODE])
+        .on_nodes("stop the node's process: kill -STOP PID")
         .summary("Stops a node's process without killing it. Up to 10000 messages wait for it.")
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
-    command(Break, "resume", "resume a paused node", &[NODE])
+    command(Break, "resume", Need::Faults, Writes, "resume a paused node", &[NODE])
+        .on_nodes("continue the node's process: kill -CONT PID")
         .summary("Resumes a paused node. It first handles the messages that arrived during the pause.")
         .example("pause node2; resume node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
-    command(Break, "partition", "cut the network between nodes", &[required("A,B [| C]", ArgKind::Sides)])
+    command(Break, "partition", Need::Faults, Writes, "cut the network between nodes", &[required("A,B [| C]", ArgKind::Sides)])
         .repeats(1)
         .summary("Drops all messages between the sides. With one side, the rest of the cluster is the other. A -> B drops only the messages from A to B. Nodes on no side can talk to both. Several partitions can be active at once.")
         .example("partition node1,node2 | node3")
@@ -263,34 +290,37 @@ pub static SPECS: &[Spec] = &[
                 units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
             Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
         }),
-    command(Break, "heal", "end the faults", &[optional("network|disk|clock|all", ArgKind::Scope)])
+    command(Break, "heal", Need::Faults, Writes, "end the faults", &[optional("network|disk|clock|all", ArgKind::Scope)])
         .summary("Ends faults and lists them: all, or only those of the network, of disks or of clocks.")
         .example("heal network")
         .build(|args| {
             let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
         }),
-    command(Break, "drop", "drop some messages", &[PERCENT])
+    command(Break, "drop", Need::Faults, Writes, "drop some messages", &[PERCENT])
         .summary("Drops this share of the messages between nodes. 0% ends it.")
         .example("drop 5%")
         .build(|args| Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))),
-    command(Break, "duplicate", "deliver some messages twice", &[PERCENT])
+    command(Break, "duplicate", Need::Faults, Writes, "deliver some messages twice", &[PERCENT])
         .summary("Delivers this share of the messages twice. 0% ends it.")
         .example("duplicate 1%")
         .build(|args| Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))),
-    command(Break, "latency", "set the delay of messages", &[required("SPEC", ArgKind::Latency)])
+    command(Break, "latency", Need::Faults, Writes, "set the delay of messages", &[required("SPEC", ArgKind::Latency)])
         .summary("Sets how long messages take, in ms: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH.")
         .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
-    command(Break, "slow", "slow a node down", &[NODE, required("Nx", ArgKind::Factor)])
+    command(Break, "slow", Need::Faults, Writes, "slow a node down", &[NODE, required("Nx", ArgKind::Factor)])
+        .on_nodes(CLOCKS_AND_DISKS)
         .summary("Makes a node's network and disk slower by this factor; with --capacity, its requests too. 1x ends it.")
         .example("slow node2 10x")
         .build(|args| Ok(Command::Fault(FaultCommand::Slow { id: args.text()?, factor: args.value(units::factor)? }))),
-    command(Break, "skew", "set a node's clock ahead or behind", &[NODE, required("+D", ArgKind::Offset)])
+    command(Break, "skew", Need::Faults, Writes, "set a node's clock ahead or behind", &[NODE, required("+D", ArgKind::Offset)])
+        .on_nodes(CLOCKS_AND_DISKS)
         .summary("Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it.")
         .example("skew node1 +400ms")
         .build(|args| Ok(Command::Fault(FaultCommand::Skew { id: args.text()?, us: args.value(units::offset)? }))),
-    command(Break, "disk", "fill, slow down or break a node's disk", &[NODE, required("full|slow|failing|ok", ArgKind::DiskState)])
+    command(Break, "disk", Need::Faults, Writes, "fill, slow down or break a node's disk", &[NODE, required("full|slow|failing|ok", ArgKind::DiskState)])
+        .on_nodes(CLOCKS_AND_DISKS)
         .summary("Makes a node's disk full (the node becomes read-only), a hundred times slower, or fail its next sync (the node stops). ok ends it; a node that has stopped needs a restart.")
         .example("disk node1 slow")
         .build(|args| {
@@ -299,7 +329,8 @@ pub static SPECS: &[Spec] = &[
             let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),
-    command(Choose, "compare", "compare latency and stale reads for each quorum size", &[])
+    command(Choose, "compare", Need::Session, Looks, "compare latency and stale reads for each quorum size", &[])
+        .on_nodes(IN_THE_SHELL)
         .aliases(&["predict"])
         .flags(&[
             PRESET,
@@ -324,7 +355,8 @@ pub static SPECS: &[Spec] = &[
                   them, a write for W. With limits, it finds the cheapest choice that meets them. By default it uses \
                   the delays of the simulated network.")
         .example("compare --preset lnkd-disk --trials 100k"),
-    command(Choose, "balance", "show how evenly keys spread over the nodes", &[])
+    command(Choose, "balance", Need::Session, Looks, "show how evenly keys spread over the nodes", &[])
+        .on_nodes(IN_THE_SHELL)
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (1,8,32,128, and the session's)"),
@@ -340,28 +372,33 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows how evenly keys spread over the nodes. Counts every copy of a key. With --replicas 1 it \
                   compares the ring with jump hash, rendezvous hashing and Maglev: load, keys moved, memory.")
         .example("balance --nodes 10 --vnodes 1,16,256"),
-    command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
+    command(Time, "advance", Need::Time, Waits, "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass. On a real engine it waits.")
         .example("advance 5s")
-        .build(|args| Ok(Command::Advance { duration: args.value(units::duration)? })),
-    command(Time, "wait", "wait until a failed node is replaced", &[required("failover", ArgKind::Failover)])
+        .build(|args| Ok(Command::Time(TimeCommand::Advance { duration: args.value(units::duration)? }))),
+    command(Time, "wait", Need::Time, Waits, "wait until a failed node is replaced", &[required("failover", ArgKind::Failover)])
         .summary("On a real engine, waits until the nodes that are up agree on a leader, or on primaries, that they can reach. A simulated key needs no failover, so there 10 s of virtual time pass. A script can name a node by its role: @leader, @primary:KEY, @replica:KEY, or @last for the node of the last kill, pause or partition.")
         .example("kill node1; wait failover")
-        .build(|_| Ok(Command::Advance { duration: SIMULATED_FAILOVER })),
-    command(Time, "step", "advance to the next event", &[OPTIONAL_COUNT])
+        .build(|_| Ok(Command::Time(TimeCommand::WaitFailover))),
+    command(Time, "step", Need::Time, Waits, "advance to the next event", &[OPTIONAL_COUNT])
+        .on_engines(REAL_TIME)
         .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
-        .build(|args| Ok(Command::Step { count: args.optional(whole_number).unwrap_or(1).max(1) })),
-    command(Time, "back", "undo the last change", &[OPTIONAL_COUNT])
+        .build(|args| Ok(Command::Time(TimeCommand::Step { count: args.optional(whole_number).unwrap_or(1).max(1) }))),
+    command(Time, "back", Need::Session, Waits, "undo the last change", &[OPTIONAL_COUNT])
+        .on_nodes("run kvsim in your shell for a simulated cluster, which can undo")
+        .on_engines(REAL_TIME)
         .aliases(&["undo"])
         .summary("Undoes the last command that changed something, or the last N, by replaying the session up to that point.")
         .example("removenode node3; back")
-        .build(|args| Ok(Command::Back { count: args.optional(count).unwrap_or(1).max(1) })),
-    command(Time, "goto", "go forward or back to a point in time", &[required("TIME", ArgKind::Duration)])
+        .build(|args| Ok(Command::Session(SessionCommand::Back { count: args.optional(count).unwrap_or(1).max(1) }))),
+    command(Time, "goto", Need::Time, Waits, "go forward or back to a point in time", &[required("TIME", ArgKind::Duration)])
+        .on_engines(REAL_TIME)
         .summary("Goes forward or back to a point in virtual time.")
         .example("advance 5s; goto 2s")
-        .build(|args| Ok(Command::GoTo { time: args.value(units::duration)? })),
-    command(Time, "clients", "start clients that read and write in the background", &[OPTIONAL_COUNT])
+        .build(|args| Ok(Command::Time(TimeCommand::GoTo { time: args.value(units::duration)? }))),
+    command(Time, "clients", Need::Time, Writes, "start clients that read and write in the background", &[OPTIONAL_COUNT])
+        .on_nodes("run kvsim --engine kvsim, which starts its own nodes")
         .flags(&[
             option("--rate", required("R", ArgKind::Count), "instead of N: R requests arrive per second, whatever the answers"),
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
@@ -379,10 +416,11 @@ pub static SPECS: &[Spec] = &[
         .summary("Starts N clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and, on a simulated cluster, how many reads were stale. p99 is the time within which 99 of 100 requests were answered, and goodput is successes per second. Together they send at most 100,000 requests per virtual second. More: kvsim guide load.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(clients),
-    command(Time, "clock", "show the virtual time", &[])
+    command(Time, "clock", Need::Time, Looks, "show the virtual time", &[])
+        .on_engines(REAL_TIME)
         .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
-        .build(|_| Ok(Command::Clock)),
-    command(Data, "consistency", "set how many replicas must answer", &[optional("L", ArgKind::Level)])
+        .build(|_| Ok(Command::Time(TimeCommand::Clock))),
+    command(Data, "consistency", Need::Administration, Writes, "set how many replicas must answer", &[optional("L", ArgKind::Level)])
         .flags(&[option("--read", LEVEL, "for reads only"), option("--write", LEVEL, "for writes and deletes only")])
         .summary("Shows or sets how many replicas must answer a read or a write: a number, quorum or all. strong means quorum, and eventual means 1.")
         .example("consistency --read one --write quorum")
@@ -390,46 +428,53 @@ pub static SPECS: &[Spec] = &[
             let both = args.optional(level);
             let read = args.flag("--read", level).or(both);
             let write = args.flag("--write", level).or(both);
-            Ok(Command::Consistency { read, write })
+            if read.is_none() && write.is_none() {
+                args.effect = Looks;
+            }
+            Ok(Command::Operator(OperatorCommand::Consistency { read, write }))
         }),
-    command(Session, "timing", "time each command", &[required("on|off", ArgKind::Switch)])
+    command(Session, "timing", Need::Session, Looks, "time each command", &[required("on|off", ArgKind::Switch)])
         .summary("Turns timing on or off. While it is on, each command prints how long it took by the wall clock.")
         .example("timing on")
-        .build(|args| Ok(Command::Timing { on: args.text()? == "on" })),
-    command(Session, "history", "list the lines that you typed", &[OPTIONAL_COUNT])
+        .build(|args| Ok(Command::Session(SessionCommand::Timing { on: args.text()? == "on" }))),
+    command(Session, "history", Need::Session, Looks, "list the lines that you typed", &[OPTIONAL_COUNT])
         .summary("Shows the lines that were typed last (20 by default).")
         .example("history 5")
-        .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
-    command(Learn, "benchmark", "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
+        .build(|args| Ok(Command::Session(SessionCommand::History { limit: args.optional(count).unwrap_or(20) }))),
+    command(Learn, "benchmark", Need::Session, Looks, "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
+        .on_nodes("run kvsim benchmark in your shell")
         .summary("Measures throughput and latency on temporary clusters, for about two seconds or for OPS operations per workload. On a real engine it measures that cluster, with keys that it removes again.")
         .example("benchmark 2000")
-        .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number) })),
-    command(Learn, "demo", "watch a short tour", &[OPTIONAL_COUNT])
+        .build(|args| Ok(Command::Session(SessionCommand::Benchmark { ops: args.optional(whole_number) }))),
+    command(Learn, "demo", Need::Session, Looks, "watch a short tour", &[OPTIONAL_COUNT])
+        .on_nodes(USE_SIMULATOR)
         .summary("Shows a short tour, or one chapter of it, on a separate cluster.")
         .example("demo 1")
-        .build(|args| Ok(Command::Demo { chapter: args.optional(whole_number) })),
-    command(Learn, "lesson", "learn with questions and exercises", &[optional("N|FILE", ArgKind::Lesson)])
+        .build(|args| Ok(Command::Session(SessionCommand::Demo { chapter: args.optional(whole_number) }))),
+    command(Learn, "lesson", Need::Session, Looks, "learn with questions and exercises", &[optional("N|FILE", ArgKind::Lesson)])
+        .on_nodes(USE_SIMULATOR)
         .summary("Lists the lessons, or starts one on a separate cluster. In a lesson you can also type hint, again, solution, next and leave.")
         .example("lesson 4")
-        .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
-    command(Session, "save", "save the session as a page or a script", &[FILE])
+        .build(|args| Ok(Command::Session(SessionCommand::Lesson { name: args.optional_text() }))),
+    command(Session, "save", Need::Session, Looks, "save the session as a page or a script", &[FILE])
+        .on_nodes("open the address of a node in a browser to see the cluster")
         .flags(&[switch("--yes", "overwrites the file without asking")])
         .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last addnode, removenode, where, ring, explain or plot, .edn or .history.jsonl for the history of what the clients saw.")
         .example("put apple red; save apple.html")
-        .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
-    command(Session, "source", "run a script", &[FILE])
+        .build(|args| Ok(Command::Session(SessionCommand::Save { path: args.text()?.into(), confirmed: args.has("--yes") }))),
+    command(Session, "source", Need::Session, Looks, "run a script", &[FILE])
         .summary("Runs the commands of a script on this cluster.")
         .example("put apple red; save apple.kvsim; source apple.kvsim")
-        .build(|args| Ok(Command::Source { path: args.text()?.into() })),
-    command(Learn, "help", "explain a command or a term", &[optional("WORD", ArgKind::Command)])
+        .build(|args| Ok(Command::Session(SessionCommand::Source { path: args.text()?.into() }))),
+    command(Learn, "help", Need::Session, Looks, "explain a command or a term", &[optional("WORD", ArgKind::Command)])
         .aliases(&["?"])
         .summary("Lists the basic commands, or explains a command or a term. help all lists every command and term.")
         .example("help quorum")
-        .build(|args| Ok(Command::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) })),
-    command(Session, "exit", "leave", &[])
+        .build(|args| Ok(Command::Session(SessionCommand::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) }))),
+    command(Session, "exit", Need::Session, Looks, "leave", &[])
         .aliases(&["quit"])
         .summary("Syncs the logs and exits. Ctrl-D does the same.")
-        .build(|_| Ok(Command::Exit)),
+        .build(|_| Ok(Command::Session(SessionCommand::Exit))),
 ];
 
 /// Builds a dry run on the cluster. With any flag but `--weight`, it builds a query that estimates the change instead.
@@ -442,17 +487,21 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
     let ids = args.texts();
     match &ids[..] {
         [] => Err(args.missing("ID")),
-        [id] if is_addnode => Ok(Command::PlanAddNode { id: id.clone(), weight: args.weight() }),
+        [id] if is_addnode => {
+            Ok(Command::Operator(OperatorCommand::PlanAddNode { id: id.clone(), weight: args.weight() }))
+        }
         [_, extra, ..] if is_addnode => {
             Err(UsageError::ExtraArgument { command: args.spec.name, usage: args.spec.usage(), typed: extra.clone() })
         }
         _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
-        _ => Ok(Command::PlanRemoveNode { ids }),
+        _ => Ok(Command::Operator(OperatorCommand::PlanRemoveNode { ids })),
     }
 }
 
 fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
-    let operation = args.text()?;
+    // `explain` really runs the request, so it has the effect of that command.
+    let &Spec { name: operation, effect, .. } = args.value(find)?;
+    args.effect = effect;
     let options = args.request();
     let verbose = args.has(VERBOSE.name);
     if operation != "put"
@@ -461,26 +510,27 @@ fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
         return Err(args.bad_flag(flag.name, "applies only to put"));
     }
 
-    Ok(match (operation.as_str(), args.optional_bytes(), args.optional_bytes()) {
+    let (key, action) = match (operation, args.optional_bytes(), args.optional_bytes()) {
         ("get" | "commit", _, Some(extra)) => return Err(args.extra(&extra)),
         ("commit", name, None) => {
             let name = name.map(|name| escape::abbreviated(&name));
-            Command::Transaction(TransactionCommand::Explain { name, options, verbose })
+            return Ok(Command::Transaction(TransactionCommand::Explain { name, options, verbose }));
         }
         (_, None, _) => return Err(args.missing("KEY")),
-        ("get", Some(key), None) => Command::ExplainGet { key, options, verbose },
+        ("get", Some(key), None) => (key, KeyAction::Get),
         ("incr", Some(key), by) => {
             let by = by.unwrap_or_else(|| "1".into());
             let number = str::from_utf8(&by).ok().and_then(|text| text.parse().ok());
             let change = KeyChange::Increment(number.ok_or_else(|| args.invalid(&by, ArgKind::Integer))?);
-            Command::ExplainChange { key, change, options, verbose }
+            (key, KeyAction::Change(change))
         }
         (_, Some(_), None) => return Err(args.missing("VALUE")),
-        (_, Some(key), Some(value)) => match args.write(key.clone(), Some(value.clone()))? {
-            Command::Change { change, .. } => Command::ExplainChange { key, change, options, verbose },
-            _ => Command::ExplainPut { key, value, options, verbose },
+        (_, Some(key), Some(value)) => match args.condition()? {
+            Some(condition) => (key, KeyAction::Change(KeyChange::Write { value: Some(value.into()), condition })),
+            None => (key, KeyAction::Put(value.into())),
         },
-    })
+    };
+    Ok(Command::Time(TimeCommand::Explain { operation, key, action, options, verbose }))
 }
 
 fn clients(args: &mut Args) -> Result<Command, UsageError> {
@@ -508,7 +558,7 @@ fn clients(args: &mut Args) -> Result<Command, UsageError> {
 
     let usual = ycsb.map_or(ClientsOptions::new(load), |ycsb| ClientsOptions::of_ycsb(load, ycsb));
     let size = |text: &str| units::size(text).map(|size| usize::try_from(size).unwrap_or(usize::MAX));
-    Ok(Command::Clients(ClientsOptions {
+    Ok(Command::Time(TimeCommand::Clients(ClientsOptions {
         reads: args.flag("--mix", units::mix).unwrap_or(usual.reads),
         level: args.request().level,
         duration: args.flag("--for", units::duration).unwrap_or(usual.duration),
@@ -520,7 +570,7 @@ fn clients(args: &mut Args) -> Result<Command, UsageError> {
         retry_budget: args.flag("--retry-budget", units::percent).map(|percent| percent / 100.0),
         every: args.flag("--every", units::duration),
         ..usual
-    }))
+    })))
 }
 
 /// Parses a whole number, and saturates if it is too large for a `usize`.
@@ -530,9 +580,31 @@ fn count(text: &str) -> Option<usize> {
 
 /// Starts a specification.
 /// By default the example is the bare name, and the command is a [`Query`](crate::command::Query).
-const fn command(group: HelpGroup, name: &'static str, brief: &'static str, arguments: &'static [Argument]) -> Spec {
+const fn command(
+    group: HelpGroup,
+    name: &'static str,
+    need: Need,
+    effect: Effect,
+    brief: &'static str,
+    arguments: &'static [Argument],
+) -> Spec {
     let build = Args::query;
-    Spec { name, aliases: &[], group, arguments, repeats: 0, flags: &[], brief, summary: "", example: name, build }
+    Spec {
+        name,
+        aliases: &[],
+        group,
+        need,
+        effect,
+        on_nodes: None,
+        on_engines: None,
+        arguments,
+        repeats: 0,
+        flags: &[],
+        brief,
+        summary: "",
+        example: name,
+        build,
+    }
 }
 
 impl Spec {
@@ -546,6 +618,14 @@ impl Spec {
 
     const fn flags(self, flags: &'static [Flag]) -> Spec {
         Spec { flags, ..self }
+    }
+
+    const fn on_nodes(self, hint: &'static str) -> Spec {
+        Spec { on_nodes: Some(hint), ..self }
+    }
+
+    const fn on_engines(self, hint: &'static str) -> Spec {
+        Spec { on_engines: Some(hint), ..self }
     }
 
     const fn summary(self, summary: &'static str) -> Spec {
@@ -584,8 +664,10 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
     option(name, required(value, ArgKind::Text), summary)
 }
 
-/// Enough for the simulated nodes to notice a fault or its end, to elect a leader and to deliver their hints.
-const SIMULATED_FAILOVER: crate::types::Time = crate::types::Time(10_000_000);
+const CLOCKS_AND_DISKS: &str = "run kvsim in your shell to inject faults into simulated clocks and disks";
+const IN_THE_SHELL: &str = "run it in your shell, with kvsim in front";
+const OMIT_ARGUMENT: &str = "omit the argument, or use where KEY and get KEY --via NODE";
+const REAL_TIME: &str = "real nodes run in real time: advance D waits";
 
 const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");

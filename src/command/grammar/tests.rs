@@ -80,6 +80,36 @@ fn every_example_ends_with_its_command() {
     }
 }
 
+/// The row of a command names what one of its forms needs. `clear` reaches the backend only with `--data`.
+#[test]
+fn need_column_agrees_with_the_command() {
+    let need = |line: &str| {
+        Some(match parse(statements(line.as_bytes()).ok()?.last()?.ok()?).ok()?.command {
+            Command::Data(_) | Command::Bulk(_) => Need::Data,
+            Command::Transaction(_) => Need::Transactions,
+            Command::Inspect(_) => Need::Inspection,
+            Command::Operator(_) => Need::Administration,
+            Command::Fault(_) => Need::Faults,
+            Command::Time(_) => Need::Time,
+            Command::Session(_) => Need::Session,
+        })
+    };
+    for spec in SPECS {
+        let without_flags = spec.example.split(" --").next().unwrap();
+        let forms = [spec.name, spec.example, without_flags, &format!("{} --data", spec.name)];
+        assert!(forms.map(need).contains(&Some(spec.need)), "{}", spec.name);
+    }
+}
+
+#[test]
+fn a_form_may_do_less_than_its_row() {
+    let effect = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap()).unwrap().effect;
+    assert_eq!(["consistency", "clear", "explain get a"].map(effect), [Effect::Looks, Effect::Looks, Effect::Reads]);
+    for line in ["consistency --read one", "clear --data", "explain put a 1", "explain incr a", "explain commit"] {
+        assert_eq!(effect(line), Effect::Writes, "{line}");
+    }
+}
+
 #[test]
 fn help_fits_a_small_terminal() {
     let overview = help::text(HelpSubject::Everything, 80);
@@ -105,7 +135,7 @@ fn only_the_last_arguments_repeat() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let error = |line: &str| parsed(line).unwrap_err().to_string();
     assert!(
-        matches!(parsed("plan removenode a b c").unwrap().command, Command::PlanRemoveNode { ids } if ids == ["a", "b", "c"])
+        matches!(parsed("plan removenode a b c").unwrap().command, Command::Operator(OperatorCommand::PlanRemoveNode { ids }) if ids == ["a", "b", "c"])
     );
     assert!(error("plan removenode").contains("plan needs ID"));
     assert!(error("plan addnode a b").contains("plan does not take 'b'"));
@@ -118,7 +148,9 @@ fn only_the_last_arguments_repeat() {
 fn removing_several_nodes_requires_force() {
     let parsed = |line: &str| parse(statements(line.as_bytes()).unwrap().next().unwrap().unwrap());
     let several = parsed("removenode a --force b").unwrap().command;
-    assert!(matches!(several, Command::RemoveNode { ids, force: true } if ids == ["a", "b"]));
+    assert!(
+        matches!(several, Command::Operator(OperatorCommand::RemoveNode { ids, force: true }) if ids == ["a", "b"])
+    );
     assert!(parsed("removenode a").is_ok());
     assert!(parsed("removenode a b").unwrap_err().to_string().contains("--force is required"));
 }

@@ -1,7 +1,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::command::grammar::HelpSubject;
+use crate::command::grammar::{
+    BulkCommand, DataCommand, HelpSubject, InspectCommand, OperatorCommand, SessionCommand, TimeCommand,
+};
 use crate::command::split::statements;
 use crate::types::Level;
 
@@ -33,38 +35,51 @@ fn flags_parse_in_any_position() {
 #[test]
 fn flag_like_words_can_be_values() {
     for line in ["put a -- --ttl", "put a '--ttl'", "put a \"--ttl\""] {
-        assert!(matches!(parsed(line), Ok(Command::Put { value, .. }) if value == b"--ttl"), "{line}");
+        assert!(
+            matches!(parsed(line), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"--ttl"),
+            "{line}"
+        );
     }
-    assert!(matches!(parsed("put a -5"), Ok(Command::Put { value, .. }) if value == b"-5"));
-    assert!(matches!(parsed("put a -q"), Ok(Command::Put { value, .. }) if value == b"-q"));
-    assert!(matches!(parsed("get -- -q"), Ok(Command::Get { key, quiet: false, .. }) if key == b"-q"));
-    assert!(matches!(parsed("get -q a"), Ok(Command::Get { key, quiet: true, .. }) if key == b"a"));
-    assert!(matches!(parsed("put a '--' --ttl=1s"), Ok(Command::Put { value, .. }) if value == b"--"));
+    assert!(matches!(parsed("put a -5"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"-5"));
+    assert!(matches!(parsed("put a -q"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"-q"));
+    assert!(
+        matches!(parsed("get -- -q"), Ok(Command::Data(DataCommand::Get { key, quiet: false, .. })) if key == b"-q")
+    );
+    assert!(matches!(parsed("get -q a"), Ok(Command::Data(DataCommand::Get { key, quiet: true, .. })) if key == b"a"));
+    assert!(
+        matches!(parsed("put a '--' --ttl=1s"), Ok(Command::Data(DataCommand::Put { value, .. })) if value == b"--")
+    );
 }
 
 #[test]
 fn ids_and_keys_are_kept_verbatim() {
-    assert!(matches!(parsed("AddNode NodeX"), Ok(Command::AddNode { id, .. }) if id == "NodeX"));
-    assert!(matches!(parsed(r#"get "\xff\x00""#), Ok(Command::Get { key, .. }) if key == b"\xff\x00"));
+    assert!(
+        matches!(parsed("AddNode NodeX"), Ok(Command::Operator(OperatorCommand::AddNode { id, .. })) if id == "NodeX")
+    );
+    assert!(
+        matches!(parsed(r#"get "\xff\x00""#), Ok(Command::Data(DataCommand::Get { key, .. })) if key == b"\xff\x00")
+    );
 }
 
 #[test]
 fn mput_and_mget_take_lists() {
-    assert!(matches!(parsed("mput a 1 b 2"), Ok(Command::PutMany { pairs, .. }) if pairs.len() == 2));
-    assert!(matches!(parsed("mget a b c"), Ok(Command::GetMany { keys, .. }) if keys.len() == 3));
+    assert!(
+        matches!(parsed("mput a 1 b 2"), Ok(Command::Data(DataCommand::PutMany { pairs, .. })) if pairs.len() == 2)
+    );
+    assert!(matches!(parsed("mget a b c"), Ok(Command::Data(DataCommand::GetMany { keys, .. })) if keys.len() == 3));
 }
 
 #[test]
 fn optional_arguments() {
-    assert!(matches!(parsed("keys"), Ok(Command::Keys { node: None })));
-    assert!(matches!(parsed("keys n1"), Ok(Command::Keys { node: Some(_) })));
-    assert!(matches!(parsed("events"), Ok(Command::Events { limit: 20, .. })));
+    assert!(matches!(parsed("keys"), Ok(Command::Bulk(BulkCommand::Keys))));
+    assert!(matches!(parsed("keys n1"), Ok(Command::Inspect(InspectCommand::KeysOn { .. }))));
+    assert!(matches!(parsed("events"), Ok(Command::Time(TimeCommand::Events { limit: 20, .. }))));
     assert!(matches!(
         parsed("consistency Three"),
-        Ok(Command::Consistency { read: Some(Level::Three), write: Some(Level::Three) })
+        Ok(Command::Operator(OperatorCommand::Consistency { read: Some(Level::Three), write: Some(Level::Three) }))
     ));
     assert!(
-        matches!(parsed("help GET"), Ok(Command::Help { about: HelpSubject::Command(spec) }) if spec.name == "get")
+        matches!(parsed("help GET"), Ok(Command::Session(SessionCommand::Help { about: HelpSubject::Command(spec) })) if spec.name == "get")
     );
 }
 

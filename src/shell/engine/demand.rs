@@ -4,15 +4,18 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
+use crate::command::grammar::BulkCommand;
 use crate::command::{Command, paths};
 use crate::engine::Demand;
 
 /// Returns the demand of a command that writes many keys.
 pub fn of(command: &Command) -> Option<Demand> {
     match command {
-        Command::Fill { keys, .. } => Some(Demand::of_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES))),
+        Command::Bulk(BulkCommand::Fill { keys, .. }) => {
+            Some(Demand::of_puts(*keys as u64, (*keys as u64).saturating_mul(FILL_BYTES)))
+        }
         // `load` itself reports a file that it cannot read.
-        Command::Load { path, .. } => Some(of_file(path).unwrap_or(Demand::of_puts(1, 0))),
+        Command::Bulk(BulkCommand::Load { path, .. }) => Some(of_file(path).unwrap_or(Demand::of_puts(1, 0))),
         _ => None,
     }
 }

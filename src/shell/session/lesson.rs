@@ -8,17 +8,16 @@ use std::mem;
 use std::rc::Rc;
 
 use super::{Flow, LineContext, LineOrigin, Session, Subject};
+use crate::api::Error;
 use crate::api::recording::{QuizQuestion, RecordedEvent};
-use crate::api::{Error, KeyChange};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::command::grammar::TransactionCommand;
+use crate::command::grammar::{TimeCommand, TransactionCommand};
 use crate::command::wrap::fold;
-use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
+use crate::command::{Command, CommandError, Effect, ParsedCommand, Response, UsageError};
 use crate::shell::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, LESSON_SEED, MAX_WIDTH, NextChapter};
 use crate::shell::editor::{LineEditor, next_chapter};
 use crate::shell::save::SessionExport;
 use crate::shell::simulated::SimSession;
-use crate::shell::undo::is_inspection;
 use crate::shell::{CtrlC, Printer};
 
 /// A lesson that is being played.
@@ -363,19 +362,16 @@ impl Session {
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are always allowed.
     pub(super) fn check_exercise_allows(
         &self,
-        ParsedCommand { spec, command, .. }: &ParsedCommand,
+        ParsedCommand { spec, command, effect, .. }: &ParsedCommand,
     ) -> Result<(), UsageError> {
         let Some(Exercise { allowed, .. }) = self.exercise() else { return Ok(()) };
         // `explain` really runs the request, so it counts as that command.
         let name = match command {
-            Command::ExplainChange { change: KeyChange::Increment(_), .. } => "incr",
-            Command::ExplainPut { .. } | Command::ExplainChange { .. } => "put",
+            Command::Time(TimeCommand::Explain { operation, .. }) => operation,
             Command::Transaction(TransactionCommand::Explain { .. }) => "commit",
-            Command::ExplainGet { .. } => "get",
             _ => spec.name,
         };
-        let always = ["advance", "step", "back", "goto", "check", "save", "source", "lesson"];
-        if allowed.is_empty() || allowed.contains(&name) || always.contains(&name) || is_inspection(command) {
+        if allowed.is_empty() || allowed.contains(&name) || matches!(effect, Effect::Looks | Effect::Waits) {
             return Ok(());
         }
 

@@ -27,7 +27,7 @@ impl Roles {
         }
         let is_fault = matches!(
             command,
-            Command::Kill { .. } | Command::Fault(FaultCommand::Pause { .. } | FaultCommand::Partition { .. })
+            Command::Fault(FaultCommand::Kill { .. } | FaultCommand::Pause { .. } | FaultCommand::Partition { .. })
         );
         if is_fault {
             self.last = command.nodes_mut().first().map(|name| name.to_string());

@@ -8,7 +8,7 @@ use std::io;
 
 use super::{Flow, LineContext, Session};
 use crate::api::{FailedStep, Spoils};
-use crate::command::grammar::{self, TransactionCommand};
+use crate::command::grammar::{self, SessionCommand, TransactionCommand};
 use crate::command::{Command, CommandError, escape, step_text};
 use crate::types::ErrorCode;
 
@@ -30,7 +30,7 @@ impl Session {
     pub(super) fn step_of(&mut self, command: &Command, text: &str) -> Option<String> {
         match (command, self.is_in_transaction()) {
             (Command::Transaction(TransactionCommand::Begin { .. } | TransactionCommand::Switch { .. }), false)
-            | (Command::Source { .. }, true) => Some(text.to_owned()),
+            | (Command::Session(SessionCommand::Source { .. }), true) => Some(text.to_owned()),
             (_, true) => step_text(command),
             (_, false) => None,
         }

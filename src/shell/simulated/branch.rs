@@ -78,9 +78,9 @@ impl SimSession {
         new.set_interrupt(&self.undo.interrupt);
         new.title.clone_from(&self.title);
 
-        for (text, command) in commands {
+        for (text, command, effect) in commands {
             new.record_command(&text);
-            let answer = new.undo.execute(&mut new.cluster, &text, command, &mut |_| Ok(()));
+            let answer = new.undo.execute(&mut new.cluster, &text, command, effect, &mut |_| Ok(()));
             if self.undo.interrupt.is_set() {
                 return Err(CommandError::stopped_unchanged("the replay"));
             }

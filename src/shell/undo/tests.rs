@@ -2,6 +2,7 @@ use std::fs;
 use std::sync::atomic::Ordering;
 
 use super::*;
+use crate::command::grammar::SPECS;
 use crate::command::{ParsedCommand, parse, split};
 
 /// A cluster, its undo log, and the hash of its events after each command that was kept.
@@ -33,9 +34,9 @@ impl World {
 
     fn run(&mut self, line: &str) -> Result<Response, CommandError> {
         let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
-        let ParsedCommand { command, .. } = parse(statement).unwrap();
+        let ParsedCommand { command, effect, .. } = parse(statement).unwrap();
         let kept = self.undo.entries.len();
-        let answer = self.undo.execute(&mut self.cluster, line, command, &mut |_| Ok(()));
+        let answer = self.undo.execute(&mut self.cluster, line, command, effect, &mut |_| Ok(()));
         drop(self.cluster.take_clients());
         if self.undo.entries.len() > kept {
             self.hashes.push(self.cluster.event_hash());
@@ -139,6 +140,32 @@ fn goto_restores_past_state() {
     assert_eq!(world.cluster.event_hash(), other.cluster.event_hash());
     assert_eq!(world.go_to(0), ["put apple 1", "kill node2", "clients 5 --for 1s", "advance 10s"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
+}
+
+/// A command that claimed to only look would be missing from every replay.
+#[test]
+fn commands_that_look_change_nothing() {
+    let mut world = World::new();
+    world.run("put apple 1").unwrap();
+    let state = |world: &World| (world.cluster.now(), world.cluster.event_hash());
+    for spec in SPECS.iter().filter(|spec| spec.effect == Effect::Looks) {
+        let before = state(&world);
+        let command = spec.example.rsplit("; ").next().unwrap();
+        drop(world.run(command));
+        assert_eq!(state(&world), before, "{command}");
+    }
+}
+
+#[test]
+fn stopped_waits_can_run_on_another_cluster() {
+    for line in ["advance 1s", "wait failover", "step 20"] {
+        let mut world = World::new();
+        world.run_all(&["kill node2", line]);
+        let now = Time(world.cluster.now().0 - 1);
+        world.go_to(now.0);
+        let (_, commands) = world.undo.commands(now).unwrap();
+        assert!(commands[1].0.starts_with("advance "), "{line}");
+    }
 }
 
 /// The replay stops the command at the same point as Ctrl-C did.
