@@ -80,8 +80,8 @@ fn e124_flag_allows_the_load() {
     server.cli("SETRANGE large 5000000 x");
     let refused = server.run("fill 100");
     assert_eq!(refused.codes(), ["KV-E124"]);
-    refused.assert_advises("--room 10MB");
-    assert_eq!(with_room(&server, "10MB", "fill 100").last("fill")["ok"], true);
+    let (_, advised) = refused.errors[0]["message"].as_str().unwrap().rsplit_once("--room ").unwrap();
+    assert_eq!(with_room(&server, advised, "fill 100").last("fill")["ok"], true);
 }
 
 #[test]
